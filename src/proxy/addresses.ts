@@ -49,8 +49,8 @@ const REFRESH_MS = 1_000;
 const REFRESH_SETTLED_MS = 15_000;
 const SETTLED_AFTER_MS = 30_000;
 /**
- * The much shorter refresh interval for when the cache looks stale, because it shows a frame's source and destination
- * as both local or both remote.
+ * If the cache shows a frame's source and destination as both local or both remote, the cache is probably stale. This
+ * much shorter refresh interval then applies.
  */
 const REFRESH_UNCLEAR_MS = 10;
 
@@ -116,9 +116,9 @@ export function createLocalAddresses(
       return revision;
     },
     several(family) {
-      // Always use the short refresh interval here, because no frame reveals that the host has gained an address. If
-      // the fence missed a second address, the kernel might pick it as the source of a dial, and peers would not
-      // recognise that source as the app.
+      // Always use the short refresh interval here, because the fence cannot tell from traffic that the host has gained
+      // a second address. If the fence missed that address, the kernel might use it as the source of an outgoing
+      // connection. Peers would then not recognise the connection as the app's.
       refresh(REFRESH_MS);
       return counts[family] > 1;
     },

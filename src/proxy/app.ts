@@ -1,7 +1,7 @@
 /**
- * Tracks what a data path observes about its app: whether it is reachable, whether it encrypts its gossip, and with
- * which key. Reachability is derived from the results of dials. A fault is reported once per change, not once per
- * failure.
+ * Tracks what a fence observes about its app: whether the app is reachable, whether it encrypts its gossip, and with
+ * which key. The app counts as reachable if the last dial succeeded. `onFault` is called when the app becomes
+ * unreachable or reachable again, not on every failed dial.
  */
 
 import type { OpenedSeal } from '../core/protocol/encryption.ts';
@@ -84,7 +84,7 @@ export function shareAppSeals(context: FenceContext, flag: SharedFlag): void {
   seals.set(context, flag);
 }
 
-/** Makes `other` use the same encryption flag as `context`. */
+/** Makes `other` share the flag in which `context` records whether the app encrypts its gossip. */
 export function joinAppSeals(context: FenceContext, other: FenceContext): void {
   seals.set(other, flagOf(context));
 }

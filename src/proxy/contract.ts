@@ -39,8 +39,8 @@ export interface Rejection {
   readonly labelState: LabelState;
   readonly reason: RejectReason;
   /**
-   * For a frame that passed at `observe`, the later stage that would have rejected it. Undefined if the fence really
-   * rejected the frame.
+   * Set if the fence let the frame pass because it is at `observe`. The value is the later stage that would have
+   * rejected the frame. Undefined if the fence really rejected the frame.
    */
   readonly wouldRejectAt?: Stage;
   /**
@@ -110,7 +110,10 @@ export interface Absence {
   readonly dropped: number;
 }
 
-/** The sum of the absences that ended within the last hour. `endMs` is the end of the most recent one. */
+/**
+ * The totals for all periods of fence downtime that ended within the last hour. `endMs` is the end of the most recent
+ * period.
+ */
 export interface Absences extends Absence {
   readonly count: number;
 }
@@ -151,8 +154,8 @@ export interface PendingFrames {
   ask(peer: UnclearPeer): void;
   /**
    * Signals that the lookup of `address` has finished. If `address` is omitted, all lookups have finished. Lookups are
-   * numbered in order, and those after `upTo` stay open. The frames that were waiting for the result are now evaluated
-   * against the current rules.
+   * numbered in order, and any lookup with a number above `upTo` remains pending. The frames that were waiting for the
+   * result are now evaluated against the current rules.
    */
   answered(address?: string, upTo?: number): void;
   /**
@@ -206,11 +209,11 @@ export interface FenceContext {
 export interface Fault {
   readonly code: string;
   readonly message: string;
-  /** The part of the configuration that the fault concerns. It distinguishes faults with the same code. */
+  /** The configured item that has the fault, such as a DNS name. It distinguishes faults with the same code. */
   readonly about?: string;
 }
 
-/** How a rejected native stream is closed (reject.ts). */
+/** How the fence closes a rejected stream that uses memberlist's own transport (reject.ts). */
 type RejectStreams = 'explain' | 'reset' | 'silent';
 
 /** Limits on streams and sessions. Each can be set under `limits` in the configuration. */
@@ -223,7 +226,10 @@ export interface PathLimits {
   readonly streamsPerPeer: number;
   readonly sessions: number;
   readonly sessionIdleMs: number;
-  /** The limits on time and bytes for draining a rejected stream after the error message was sent. */
+  /**
+   * After the fence sends an error message on a rejected stream, it reads and discards further data. These settings
+   * limit how long it reads, and how many bytes.
+   */
   readonly rejectDrainMs: number;
   readonly rejectDrainBytes: number;
   /**
@@ -246,8 +252,9 @@ export interface PathLimits {
   readonly userStateBytes: number;
   readonly decompressedBytes: number;
   /**
-   * memberlist allocates memory for the sizes that a message announces, before the data arrives. This limits the sum of
-   * those sizes over all open streams of one direction, and so the memory that they can make the app allocate.
+   * A message announces the size of its data, and memberlist allocates that much memory before the data arrives. This
+   * setting limits the sum of the announced sizes over all open streams in one direction. It therefore limits the
+   * memory that those streams can make the app allocate.
    */
   readonly announcedBytes: number;
 }
@@ -366,9 +373,9 @@ export interface DataPath {
    */
   absences?(): Absences | undefined;
   /**
-   * Returns the addresses of the members that the kernel fallback lists, but from which no DSCP-marked packet has
-   * arrived. A peer's fence sets that mark on a packet to signal that it knows the receiver as a member. Undefined
-   * until the first check is complete.
+   * A peer's fence sets a DSCP mark on a packet to signal that it knows the receiver as a member. Returns the member
+   * addresses in the kernel fallback that have sent no packet with that mark. Undefined until the first check is
+   * complete.
    */
   unmarked?(): readonly string[] | undefined;
   /**
@@ -462,9 +469,15 @@ export interface WorkerOptions {
    * `answered(address)` afterwards, and never synchronously.
    */
   ask(peer: UnclearPeer): void;
-  /** How long frames may wait for a lookup, and how many bytes may be queued at once. */
+  /**
+   * How long a frame may wait while the fence looks up its peer, and how many bytes of such frames may be queued at
+   * once.
+   */
   readonly waits: { readonly waitMs: number; readonly bytesMax: number };
-  /** The rate of rejected packets at which the kernel starts to drop them. 0 disables the flood guard. */
+  /**
+   * If rejected packets reach this rate, the kernel starts to drop them before they reach the fence. 0 disables this
+   * protection.
+   */
   readonly floodPacketsPerSecond: number;
   payload(): PayloadRules;
   /** The table of pods that the quarantine rules refer to. All fences of a process share one PodDirectory. */
@@ -480,14 +493,20 @@ export type TcpSource = 'peer' | 'pod';
 
 /** Settings for the kernel fallback, which handles gossip while a fence is down. */
 export interface HoldSettings {
-  /** If undefined, the kernel fallback passes as much traffic as it can without letting a foreign member through. */
+  /**
+   * What the kernel fallback does with gossip while the fence is down. If undefined, it passes as much traffic as it
+   * can without letting a foreign member through.
+   */
   readonly whenDown: WhenDown | undefined;
   readonly dscpMarks: boolean;
   /** Whether all traffic passes while the fence is down at `observe`. */
   readonly opensAtObserve: boolean;
 }
 
-/** Inspects one direction of a stream. Never throws, and stops automatically when its budget is used up. */
+/**
+ * Inspects one direction of a stream. Never throws. It stops automatically when it reaches the limit on inspection
+ * work.
+ */
 export interface StreamTap {
   /**
    * Receives the next bytes after the label, encrypted or not, and does not retain them. Returns false when it needs no
@@ -502,7 +521,10 @@ export interface StreamTap {
 export interface PayloadAccess {
   /** Returns the gossip keys, if any. Key files are reloaded, so call this for every frame. */
   keyring(): Keyring | undefined;
-  /** Whether outbound frames are re-encrypted as if the app had set the cluster label itself. */
+  /**
+   * Whether the fence re-encrypts outbound frames, so that they look as if the app itself had been configured with the
+   * cluster label.
+   */
   reseal(): boolean;
   /**
    * Returns the quarantined members. The fence strips their alive entries from gossip. Undefined while quarantine is
@@ -510,17 +532,21 @@ export interface PayloadAccess {
    */
   quarantine(): QuarantineSet | undefined;
   /**
-   * Whether inspection has capacity for a packet that has `bytes` bytes after its label. If not, the packet is counted
-   * as skipped. Call this before `packet`. Under load most packets are skipped, and this check avoids building a
-   * FrameSource for them.
+   * Whether the fence has capacity to inspect one more packet. `bytes` is the packet's size without its label. If there
+   * is no capacity, the packet is counted as skipped. Call this before `packet`. Under load most packets are skipped,
+   * and this check avoids building a FrameSource for them.
    */
   room(rejected: boolean, bytes: number): boolean;
   /**
-   * Submits a packet for inspection after it was forwarded or rejected. The bytes of `memory` from `at` to `end` follow
-   * the label and may be encrypted. They are copied if needed. Under load some packets are skipped and counted.
+   * Submits a packet for inspection after it was forwarded or rejected. The payload, which is the part after the label,
+   * is in `memory` from `at` to `end`. It may be encrypted, and is copied if needed. Under load some packets are
+   * skipped and counted.
    */
   packet(source: FrameSource, memory: Uint8Array, at: number, end: number): void;
-  /** Starts inspecting one direction of a stream. If the budget is used up, counts the skip and returns undefined. */
+  /**
+   * Starts inspecting one direction of a stream. If the fence has no capacity to inspect the stream, counts it as
+   * skipped and returns undefined.
+   */
   stream(source: FrameSource): StreamTap | undefined;
 }
 

@@ -25,7 +25,7 @@ import type { Transport } from '../core/protocol/stream-header.ts';
 import type { Endpoint, FenceContext, UnclearPeer } from './contract.ts';
 import { PRESENCE_VALID_MS } from './pending-frames.ts';
 
-/** One frame, as a data path received it. */
+/** One frame (a datagram or a stream), as the fence received it. */
 export interface SeenFrame {
   readonly direction: Direction;
   readonly transport: Transport;
@@ -37,22 +37,23 @@ export interface SeenFrame {
   readonly label: Uint8Array;
   /** The size of the frame, as far as it is known when the frame is evaluated. */
   readonly bytes: number;
-  /** Whether the peer completed a TCP handshake, so that its address cannot be spoofed. */
+  /** Whether the peer completed a TCP handshake, which proves that its address is not spoofed. */
   readonly handshake: boolean;
   /**
-   * Scans the payload for an exploit that would crash a receiver (the shield). Called at most once, and only if the
-   * frame passes the label check.
+   * Scans the payload for an exploit that would crash a receiver. Called at most once, and only if the `shield` setting
+   * is on and the frame passes the label check.
    */
   findExploit?(): ShieldReason | undefined;
   /**
-   * Whether the frame is a fence's own ping, or a ping on a stream. Such a ping reveals nothing about the sender's app,
-   * whether or not the ping carries a cluster label.
+   * Whether the frame is a ping that a fence generated, or a ping on a stream. Such a ping reveals nothing about the
+   * sender's app, whether or not the ping carries a cluster label.
    */
   isProbe?(): boolean;
   /**
-   * Called only for a frame to a member's address that another process (a "new owner") has taken over. Returns whether
-   * the fence may still send the frame. It may if the frame contains only messages that memberlist's failure detection
-   * needs, possibly after the others were stripped. If this function is omitted, only pings on streams may be sent.
+   * Returns whether the fence may send this frame although another process has taken over the destination member's
+   * address. It is called only in that situation. The frame may be sent if it contains only the messages that
+   * memberlist needs for failure detection. Other messages may be stripped to achieve that. If this function is
+   * omitted, only pings on streams may be sent.
    */
   readonly mayReachNewOwner?: (() => boolean) | undefined;
   /** The cache of decisions to use. Set for datagrams only. */
@@ -60,8 +61,8 @@ export interface SeenFrame {
 }
 
 /**
- * Called when a frame has to wait. The callback copies the frame's data, because buffers are reused. It returns a
- * function that resumes processing the frame.
+ * A callback that saves a frame when the frame has to wait. It copies the frame's data, because buffers are reused. It
+ * returns a function that resumes processing the frame.
  */
 export type Keep = () => () => void;
 
@@ -88,9 +89,9 @@ export function ownLabelOf(context: FenceContext, direction: Direction): Uint8Ar
 }
 
 /**
- * memberlist authenticates the cluster label as the associated data of an encrypted message. `label` is the label on
- * the sender's side of the fence, and `releaseLabel` is the label on the receiver's side. The two are the same object
- * unless the fence replaces the label.
+ * The cluster labels for decrypting and re-encrypting a message. Encryption needs a label, because memberlist
+ * authenticates it as associated data. `label` is the label that the sender used, and `releaseLabel` is the label that
+ * the receiver expects. The two are the same object unless the fence replaces the label.
  */
 export interface SealLabels {
   readonly label: Uint8Array;
@@ -112,8 +113,8 @@ export function resealsForWire(context: FenceContext): boolean {
 }
 
 /**
- * Returns the label header to put on a frame whose decision is to `add` one. That is `ringHeader`, which encodes the
- * ring's label, except for frames to an app that uses a different label.
+ * Returns the label header that the fence adds to a frame. Normally this is `ringHeader`, which encodes the ring's
+ * label. If the frame goes to an app that uses a different label, the header encodes the app's label instead.
  */
 export function headerToAdd(context: FenceContext, direction: Direction, ringHeader: Uint8Array): Uint8Array {
   return (direction === 'inbound' && context.snapshot().app?.header) || ringHeader;
@@ -129,8 +130,8 @@ export function judge(context: FenceContext, frame: SeenFrame, peer: CachedPeer 
 }
 
 /**
- * A decision, plus the values that are derived from it. Frames get the same ruling if they have the same kind, label
- * state and peer flags (`viewOf`).
+ * The decision on a frame, plus the values that are derived from it. Two frames get the same result if they are of the
+ * same kind, their cluster labels are classified alike, and their peers have the same flags (`viewOf`).
  */
 export interface Ruling {
   readonly decision: Decision;
@@ -142,8 +143,8 @@ export interface Ruling {
 }
 
 /**
- * Caches the rulings for datagrams, which arrive too often to compute one each time. A ruling is computed on first use,
- * and discarded when the policy changes.
+ * Caches the decisions for datagrams, which arrive too often to evaluate each one from scratch. A decision is computed
+ * on first use, and discarded when the policy changes.
  */
 export class RulingCache {
   #snapshot: Snapshot | undefined;
@@ -171,8 +172,8 @@ function rulingOn(frame: SeenFrame, view: number, snapshot: Snapshot, exploit?: 
 
 /**
  * Returns what is known about the frame's peer, as a bit set of VIEW flags. The `newOwner` flag means that another
- * process has taken over the member's address. This function clears that flag for probes and similar messages, because
- * memberlist declares a member dead if pings do not reach it.
+ * process has taken over a member's address, and it blocks frames to that address. But memberlist declares a member
+ * dead if pings do not reach it. So this function clears the flag for probes and similar messages.
  */
 export function viewOf(context: FenceContext, frame: SeenFrame, peer: CachedPeer, nowMs: number): number {
   const view = peer.view(context, nowMs);
@@ -185,8 +186,8 @@ function mayReachNewOwner(frame: SeenFrame): boolean {
 }
 
 /**
- * Decides based on the label and the peer, then scans a frame that would pass for exploits. Records nothing yet,
- * because the frame may have to wait.
+ * Decides on a frame from its cluster label and its peer. If the frame would be allowed, scans it for exploits. Records
+ * nothing yet, because the frame may have to wait.
  */
 export function decideFrame(context: FenceContext, frame: SeenFrame, view: number): Ruling {
   const snapshot = context.snapshot();
@@ -217,10 +218,10 @@ export function recordRuling(
 }
 
 /**
- * Updates the peer table with the cluster label of an inbound frame, whatever the verdict was. A datagram's source can
- * be spoofed, so the label is trusted only if it arrives over TCP, or if it is the ring's label and the app recently
- * sent to that address. A foreign label on UDP is ignored, because otherwise one spoofed datagram could cut a member
- * off.
+ * Records an inbound frame's cluster label in the peer table, whether or not the frame was allowed. A label that
+ * arrives over TCP is trusted. A datagram's source can be spoofed, so its label is trusted only if it is the ring's
+ * label and the app recently sent traffic to that address. A foreign label in a datagram is ignored, because otherwise
+ * one spoofed datagram could cut a member off.
  */
 function learn(context: FenceContext, frame: SeenFrame, peer: CachedPeer, view: number, nowMs: number): void {
   const { state, handshake } = frame;
@@ -233,9 +234,9 @@ function learn(context: FenceContext, frame: SeenFrame, peer: CachedPeer, view: 
   }
   if (handshake) known.learn(state, nowMs);
   if (state === 'foreign' || (view & VIEW.admitted) === 0 || (view & VIEW.foreign) !== 0) return;
-  // Record that an allowed peer sends without a label. If there is no allowlist, every sender is allowed, including
-  // spoofed ones. A datagram then counts only if the peer has sent the ring's label before, or if the app has sent to
-  // it.
+  // Record that an allowed peer sends frames without a label. Without an allowlist, every sender is allowed, including
+  // spoofed ones. In that case, record a datagram only if the peer has sent the ring's label before, or if the app has
+  // sent traffic to the peer.
   const isKnown = (view & VIEW.proven) !== 0 || context.admission().hasRules;
   if (handshake || isKnown || known.expectsAnswer(nowMs)) known.unlabelled(nowMs);
 }
@@ -250,8 +251,8 @@ export function isAboutPeer(reason: RejectReason | undefined): boolean {
 }
 
 /**
- * Describes the frame's peer for a lookup. `isReal` means that there is evidence beyond this frame that the address is
- * not spoofed.
+ * Builds the request to look up a frame's peer. Set `isReal` if something other than this frame shows that the peer's
+ * address is not spoofed.
  */
 export function unclearPeerOf(
   peer: Endpoint,
@@ -275,15 +276,16 @@ export function preview(context: FenceContext, frame: SeenFrame, peer: CachedPee
 }
 
 /**
- * The rejection reasons that only the payload reveals: an exploit, or a message that is too large to buffer for the
- * exploit scan.
+ * The reasons for rejecting a frame that the fence can find only by reading the payload. Either the payload contains an
+ * exploit, or it is too large to buffer for the exploit scan.
  */
 export type LateReason = ShieldReason | 'hold_limit';
 
 /**
  * Records an exploit that was found after its frame was forwarded. That happens at `observe`, where frames do not wait
- * for the exploit scan. Counts and reports the later stages that would reject the frame for the exploit. A stage is
- * skipped if the frame's original decision, `first`, already counted it as rejecting.
+ * for the exploit scan. Counts and reports each higher stage that would reject the frame because of the exploit.
+ * `first` is the decision that was made before the scan. If `first` already says that a stage would reject the frame,
+ * that stage is not counted again.
  */
 export function judgeLate(context: FenceContext, frame: SeenFrame, first: Decision, reason: LateReason): void {
   // `hold_limit` is not an exploit, but it applies at the same stages, so evaluate it as one.
@@ -312,8 +314,8 @@ function report(context: FenceContext, frame: SeenFrame, decision: Decision, now
   const reason = decision.reason ?? observed?.reason;
   if (reason === undefined) return;
   const { direction, transport, kind, peer, handshake, bytes } = frame;
-  // At `observe` the frame does not wait, but look up its peer anyway: the next stage needs to know whether it is a
-  // member.
+  // The fence needs to know whether the peer is a member before it enters the next stage. So look up the peer now,
+  // although at `observe` the frame is forwarded without waiting for the result.
   if (isAboutPeer(observed?.reason)) context.pendingFrames.ask(unclearPeerOf(peer, direction, handshake));
   context.onRejection({
     atMs: nowMs,
@@ -369,8 +371,8 @@ export class CachedPeer implements Endpoint {
   /** The address as 16 bytes; undefined if it is not a valid address. */
   readonly bytes: Uint8Array | undefined;
   /**
-   * Whether the peer's last TCP handshake identified it as a member, by announcing the ring's tag
-   * (protocol/ring-tag.ts).
+   * Whether the peer's last TCP handshake showed that it is a member. A member shows this by putting a number derived
+   * from the ring's name in its SYN-ACK (protocol/ring-tag.ts).
    */
   wasTagged = false;
   #known: PeerHandle | undefined;
@@ -379,9 +381,12 @@ export class CachedPeer implements Endpoint {
   #admitted = false;
   #shared = false;
   #changed = false;
-  /** When the fence last checked that the member that gossip lists at this address is still there. */
+  /** When the fence last checked that this address still belongs to the member that gossip lists for it. */
   #askedMs = 0;
-  /** The label state and time of the peer's last frame that was submitted for inspection. */
+  /**
+   * Describes the peer's last frame that was queued for inspection: how its cluster label was classified, and when it
+   * was queued.
+   */
   #toldState: FrameState | undefined;
   #toldMs = 0;
 
@@ -398,21 +403,25 @@ export class CachedPeer implements Endpoint {
   }
 
   /**
-   * Records that a frame from the peer was submitted for inspection. `state` is undefined if the frame was rejected.
+   * Records that the fence queued a frame from this peer, so that its gossip can be inspected. `state` classifies the
+   * frame's cluster label, and is undefined if the frame was rejected.
    */
   inspected(state: FrameState | undefined, nowMs: number): void {
     this.#toldState = state;
     this.#toldMs = nowMs;
   }
 
-  /** Whether inspection received a frame from the peer with the same label state within SENDER_FRESH_MS. */
+  /**
+   * Whether the peer's last inspected frame is more recent than SENDER_FRESH_MS, and its cluster label was classified
+   * as `state`.
+   */
   wasInspected(state: FrameState, nowMs: number): boolean {
     return this.#toldState === state && nowMs - this.#toldMs < SENDER_FRESH_MS;
   }
 
   /**
-   * Whether the fence must check that the member still has this address before it sends broadcasts there. A check is
-   * valid for PRESENCE_VALID_MS.
+   * Before the fence sends broadcasts to this address, it checks that the address still belongs to the same member.
+   * Returns whether a new check is due. Each check is valid for PRESENCE_VALID_MS.
    */
   needsCheck(nowMs: number): boolean {
     return nowMs - this.#askedMs >= PRESENCE_VALID_MS;

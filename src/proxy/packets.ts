@@ -47,8 +47,8 @@ import {
 const NO_BYTES = new Uint8Array(0);
 
 /**
- * Filters the packets of one fence in one direction and one thread. Its fields describe the last packet, and are valid
- * until the next call of `pass`.
+ * Filters one fence's packets in one direction. Each thread has its own PacketGate. The fields describe the last
+ * packet, and are valid until the next call of `pass`.
  */
 export interface PacketGate {
   /** The label header to be sent before the body if `prefixed` is set. */
@@ -60,23 +60,24 @@ export interface PacketGate {
   /** Whether `header` goes before the body. */
   readonly prefixed: boolean;
   /**
-   * Evaluates the packet of `length` bytes at offset `at` of `memory`, counts it and updates the peer memory. Returns
-   * true if the caller should send the bytes that the fields above describe. Returns false if the packet waits, or if
-   * it is dropped, which is counted with the reason.
+   * Evaluates the packet of `length` bytes at offset `at` of `memory`. Also counts the packet, and updates what the
+   * fence remembers about the peer. Returns true if the caller should send the bytes that the fields above describe.
+   * Returns false if the packet is queued or dropped. A drop is counted with its reason.
    *
-   * A packet can wait only if `keep` is given. In that case `keep` is called, and nothing is recorded yet. The function
-   * that `keep` returns must call `pass` again with a copy of the packet and without `keep`. That function is called
-   * once, or twice for a datagram that is sent in two parts.
+   * A packet can be queued only if the caller provides `keep`. When `pass` queues a packet, it calls `keep` and records
+   * nothing yet. `keep` must return a retry function, which calls `pass` again with a copy of the packet and without
+   * `keep`. The retry function is called once, or twice for a datagram that is sent in two parts.
    *
-   * `nowMs` is the time on the context's clock at which the packet's batch arrived, or the current time for a packet
-   * that waited. An empty packet counts as unlabelled (memberlist label.go).
+   * `nowMs` is the time on the context's clock at which the packet's batch arrived. For a retry, it is the current
+   * time. An empty packet counts as unlabelled (memberlist label.go).
    */
   pass(memory: Uint8Array, at: number, length: number, peer: CachedPeer, nowMs: number, keep?: Keep): boolean;
 }
 
 /**
  * Creates a PacketGate. `transport` is `native` for UDP. Any other transport carries the packets on a connection. If
- * `isGossip` is false, only packets that are reported as rejections are submitted for inspection.
+ * `isGossip` is false, a packet is submitted for inspection only if the fence reports it as rejected, or reports that
+ * it would be rejected.
  */
 export function createPacketGate(
   context: FenceContext,
@@ -87,13 +88,19 @@ export function createPacketGate(
   return new Gate(context, direction, transport, isGossip);
 }
 
-/** Returns the gate's last packet as one buffer: a view if no header is prepended, otherwise a copy. */
+/**
+ * Returns the packet that `pass` last allowed, as one buffer. The buffer is a copy if a label header is prepended, and
+ * a view otherwise.
+ */
 export function passedPacket({ header, memory, at, length, prefixed }: PacketGate): Uint8Array {
   const body = length === memory.length ? memory : memory.subarray(at, at + length);
   return prefixed ? Buffer.concat([header, body]) : body;
 }
 
-/** The gate also serves as the SeenFrame for every packet, so that evaluating a packet allocates nothing. */
+/**
+ * This object also describes the current packet to the code that evaluates it (SeenFrame). That avoids allocating an
+ * object for each packet.
+ */
 class Gate implements PacketGate, SeenFrame {
   memory: Uint8Array = NO_BYTES;
   at = 0;
@@ -118,8 +125,8 @@ class Gate implements PacketGate, SeenFrame {
   #packetAt = 0;
   #bodyAt = 0;
   /**
-   * Set while the gate processes a packet again after it has waited for a lookup of its peer. `isRest` means that the
-   * packet was split: its urgent messages have been sent already, and only its broadcasts remain.
+   * Set while a queued packet is processed again, after the lookup of its peer. `isRest` means that the packet was
+   * split: its urgent messages have been sent already, and only its broadcasts remain.
    */
   #resumed: { readonly again: () => void; readonly isRest: boolean } | undefined;
 
@@ -219,10 +226,14 @@ class Gate implements PacketGate, SeenFrame {
   }
 
   /**
-   * Handles a packet with broadcasts that needs a presence check (is the member still at this address?), but cannot
-   * wait any longer. Returns whether to send anything now. The whole packet is sent, unless the member has yet to
-   * answer the last check. In that case an urgent packet is cut down to its VITAL messages, and any other packet is
-   * dropped. The broadcasts that are cut from a datagram are sent once the member answers. They are worth sending late,
+   * Before the fence sends broadcasts, it checks that the member is still at the destination address. This method
+   * handles a packet that cannot wait for that check any longer. Returns whether to send anything now.
+   *
+   * The whole packet is normally sent. But if the member has not answered the last check yet:
+   * - An urgent packet is reduced to the messages that failure detection needs (VITAL).
+   * - Any other packet is dropped.
+   *
+   * The broadcasts that were removed from a datagram are sent once the member answers. They are worth sending late,
    * because one of them may refute a suspicion, and memberlist repeats each broadcast only a few times.
    */
   #leavesWithoutWaiting(nowMs: number, keep?: Keep): boolean {
@@ -241,8 +252,8 @@ class Gate implements PacketGate, SeenFrame {
   }
 
   /**
-   * Queues the packet for a lookup of its peer, and returns whether it was queued. With `mayHaveLeft`, the lookup
-   * checks that the member still has the address.
+   * Queues the packet until its peer has been looked up, and returns whether it was queued. If `mayHaveLeft` is true,
+   * the lookup checks that the member is still at the packet's destination address.
    */
   #waits(keep: Keep, mayHaveLeft = false): boolean {
     let again: (() => void) | undefined;
@@ -263,9 +274,10 @@ class Gate implements PacketGate, SeenFrame {
   }
 
   /**
-   * Whether to submit the current packet for inspection. Reported packets, which include all rejected ones, are always
-   * submitted. A packet of a type that inspection does not parse shows only which label its sender uses. It is skipped
-   * if inspection has recently seen the same label state from that sender.
+   * Whether to submit the current packet for inspection. A packet is always submitted if the fence reports it, as it
+   * does for every rejected packet. Inspection does not parse some packet types, and learns from them only which
+   * cluster label the sender uses. Such a packet is skipped if inspection has recently learned the same about that
+   * sender.
    */
   #isWorthInspecting({ isReported }: Ruling, nowMs: number): boolean {
     if (!this.#isGossip) return isReported;
@@ -325,7 +337,8 @@ const VITAL: ReadonlySet<Message['type']> = new Set([...PROBES, 'suspect', 'dead
 const NOBODY_FOREIGN = createQuarantine(NO_QUARANTINE_RULES);
 
 /**
- * In this file, "broadcasts" are alive and user messages. Indirect pings are treated the same way (FOR_MEMBERS_ONLY).
+ * In this file, "broadcasts" are alive messages, user messages and indirect pings. None of these may reach a pod that
+ * has taken over a member's address (FOR_MEMBERS_ONLY).
  */
 function isBroadcast({ type }: Message): boolean {
   return FOR_MEMBERS_ONLY.has(MESSAGE_TYPE[type]);
@@ -401,9 +414,9 @@ export class PacketPayload {
     if (this.#opened !== undefined) return exploitInPacket(this.#opened.plain, this.#mayReach, datagram);
     const exploit = exploitInPacket(this.#memory, this.#mayReach, datagram, this.#at, this.#end);
     if (exploit === undefined || !this.#isCiphertext()) return exploit;
-    // The payload is probably ciphertext, which can by chance decode as a list with an address in it, and so look like
-    // a reflection exploit. Ciphertext never contains a field name such as Target, so report that exploit only if the
-    // payload has field names.
+    // The payload is probably ciphertext. By chance, ciphertext can decode as a list that contains an address. It then
+    // looks like a reflection exploit, which makes the app send to a third party. Ciphertext never contains a field
+    // name such as Target, so report that exploit only if the payload has field names.
     return exploit === 'shield_reflection' && namesFields(this.body()) ? exploit : undefined;
   }
 
@@ -431,8 +444,9 @@ export class PacketPayload {
   }
 
   /**
-   * Whether the packet should be split, so that its failure detection messages need not wait for a presence check along
-   * with its broadcasts. Over TCP the broadcasts of a split packet are lost, so there only probes justify a split.
+   * Whether to split the packet. Broadcasts must wait while the fence checks that the member is still at its address. A
+   * split lets the failure detection messages leave without that wait. Over TCP, a split loses the broadcasts, so a TCP
+   * packet is split only if it contains probes.
    */
   isUrgent(): boolean {
     const { messages, failures } = this.#walk();
@@ -442,9 +456,10 @@ export class PacketPayload {
   }
 
   /**
-   * Strips the broadcasts from an outgoing packet whose destination may no longer be the member. The remaining messages
-   * (VITAL) are safe to send: they do no harm if the address was reassigned, and the member needs them if it is still
-   * there. Returns false if nothing would be left, or if the packet has messages that cannot be decoded or classified.
+   * Strips the broadcasts from an outgoing packet, for when the member may have left the destination address. The
+   * remaining messages (VITAL) are safe to send. They do no harm if the address was reassigned, and the member needs
+   * them if it is still there. Returns false if nothing would be left, or if the packet has messages that cannot be
+   * decoded or classified.
    */
   stripBroadcasts(): boolean {
     const { messages, failures } = this.#walk();
@@ -455,8 +470,8 @@ export class PacketPayload {
   }
 
   /**
-   * Strips everything except the broadcasts, for the second part of a packet that was split. Returns false if the
-   * broadcasts have already been stripped, because the address no longer belongs to the member.
+   * Prepares the second part of a split packet by stripping everything except the broadcasts. If the member has left
+   * the destination address, the broadcasts have already been stripped, and this returns false.
    */
   keepOnlyBroadcasts(): boolean {
     if (this.#part === 'vital') return false;
@@ -521,8 +536,9 @@ export class PacketPayload {
     this.#tried = true;
     this.#keyring = this.#context.payload.keyring();
     if (this.#keyring === undefined) return undefined;
-    // Try the label as associated data even if the packet has no label header. The sender may have encrypted with the
-    // label, and a fence without keys may then have stripped the header.
+    // memberlist authenticates the cluster label as AES-GCM associated data. Try to decrypt with the label even if the
+    // packet has no label header. The sender may have encrypted with the label, and a fence without keys may then have
+    // stripped the header.
     const { label, releaseLabel } = sealLabelsOf(this.#context, this.#channel.direction === 'inbound');
     const opened = openSealedPacket(this.#keyring, this.body(), label, releaseLabel);
     const { counters } = this.#context;
@@ -535,10 +551,11 @@ export class PacketPayload {
   }
 
   /**
-   * Whether an inbound packet may make the app send a response or a probe to this address. The address must be the
-   * packet's source, or a peer that is allowlisted or has sent the ring's label. A probe may also go to an address that
-   * the app recently sent to. This covers a member that has just died: the other members request indirect probes of it,
-   * when DNS may no longer list it.
+   * Whether an inbound packet may make the app send a response or a probe to this address. These addresses are allowed:
+   * - The packet's source.
+   * - A peer that is on the allowlist or has sent the ring's cluster label.
+   * - For a probe only, an address that the app recently sent to. When a member has just died, the other members ask
+   *   the app to probe it, and DNS may no longer list it.
    */
   readonly #mayReach: MayReach = (address, port) => {
     const from = this.#peer.bytes;

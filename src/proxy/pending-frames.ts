@@ -1,14 +1,17 @@
 /**
- * Queues frames while their peer is looked up. A lookup ("question" in the code) determines who the peer is, or whether
- * a member still has its address (a presence check). It queries DNS, the member or another fence.
+ * Queues frames while the fence looks up their peer. A lookup, called a "question" in the code, queries DNS, the member
+ * or another fence. Some lookups find out who the peer is. The others are presence checks, which find out whether a
+ * member still has its address.
  *
- * The number of frames, their bytes, the lookup rate and the waiting time are limited. A frame that does not fit into
- * the queue is evaluated without a lookup. PendingFramesQueue has no timer: the engine's loop calls `expire`, and in
- * the main thread createTimedPendingFrames does.
+ * The queue limits the number of frames, their total size, the lookup rate and the waiting time. If a frame does not
+ * fit into the queue, the fence evaluates it without a lookup.
+ *
+ * PendingFramesQueue has no timer, so its owner must call `expire`. In the engine thread, the engine's loop makes that
+ * call. In the main thread, createTimedPendingFrames makes it.
  *
  * A flood with spoofed sources must not overload DNS or the members, or crowd out lookups of real members. So peers
- * with a real address (UnclearPeer.reached) have their own rate limit and half of the queue reserved, and each peer may
- * use only a small part of the queue.
+ * whose address is known to be real (UnclearPeer.reached) have their own rate limit, and half of the queue is reserved
+ * for them. In addition, each peer may use only a small part of the queue.
  */
 import type { AdmissionRules } from '../core/policy/admission.ts';
 import { createTokenBucket } from './collections.ts';
@@ -34,19 +37,19 @@ const UNREACHED_PER_SECOND = 20;
  */
 export const ASK_AGAIN_MS = 1_000;
 /**
- * How long the result of a presence check is valid. A member's address can be reassigned within a second of its death.
- * The gossip of a busy ring causes about 15 presence checks per second.
+ * After the fence checks that a member still has its address, the result is valid for this long. The address can be
+ * reassigned within a second of the member's death. The gossip of a busy ring causes about 15 such checks per second.
  */
 export const PRESENCE_VALID_MS = 200;
 /**
- * The minimum timeout for push/pulls and broadcasts that wait for a presence check. Delivering them late is better than
- * delivering them to a member of another ring.
+ * Push/pulls and broadcasts may have to wait while the fence checks that a member still has its address. Their timeout
+ * is at least this long, because delivering them late is better than delivering them to a member of another ring.
  */
 export const PRESENCE_WAIT_MS = 10_000;
 /**
- * How long a packet with a probe waits for a presence check, measured from the start of the check. After this time the
- * fence sends the packet without its broadcasts. The wait is short because a late probe makes members suspect each
- * other, and each suspicion causes more broadcasts that need a check.
+ * How long a packet with a probe waits while the fence checks that the member still has its address. The time counts
+ * from the start of the check. After this time the fence sends the packet without its broadcasts. The wait is short
+ * because a late probe makes members suspect each other, and each suspicion causes more broadcasts that need a check.
  */
 export const PROBE_WAIT_MS = 50;
 /**
@@ -169,7 +172,7 @@ export class PendingFramesQueue implements PendingFrames {
   }
 
   answered(address?: string, upTo = this.#questions): void {
-    // A finished lookup does not end the wait for the initial stage.
+    // While the fence is still determining its initial stage, frames keep waiting even if their lookup has finished.
     if (this.#options.starting()) return;
     const nowMs = this.#options.now();
     for (const key of address === undefined ? this.#asked.keys() : ABOUT.map((about) => keyOf(address, about))) {
@@ -178,11 +181,11 @@ export class PendingFramesQueue implements PendingFrames {
       asked.isAnswered = true;
       if (asked.openUntilMs <= nowMs) continue;
       asked.openUntilMs = nowMs;
-      // Measure the validity of a presence check from the start of the check, because a busy process may read the reply
-      // late.
+      // A `presence` lookup confirms that a member still has its address. A busy process may read the reply late, so
+      // the result's lifetime counts from the start of the lookup.
       asked.restsUntilMs = asked.about === 'presence' ? asked.atMs + PRESENCE_VALID_MS : nowMs + ASK_AGAIN_MS;
     }
-    // Frames without a lookup were only waiting for the initial stage.
+    // A frame with `question` 0 has no lookup. It was only waiting for the fence to determine its initial stage.
     const ends = ({ question, peer }: Waiting) =>
       question === 0 || (question <= upTo && (address === undefined || address === peer.address));
     this.#release(ends);
@@ -198,8 +201,8 @@ export class PendingFramesQueue implements PendingFrames {
   }
 
   isUnanswered(address: string): boolean {
-    // If `waitMs` is 0, frames never wait, so every broadcast is sent before its presence check can finish. With that
-    // setting, an unanswered check must not block broadcasts.
+    // If `waitMs` is 0, frames never wait. The fence then sends every broadcast before it can confirm that the member
+    // still has its address. So with that setting, an unanswered check must not block broadcasts.
     return this.#options.waitMs > 0 && this.#asked.get(keyOf(address, 'presence'))?.isAnswered === false;
   }
 
@@ -312,7 +315,8 @@ export function createTimedPendingFrames(options: PendingFramesOptions): TimedPe
   return {
     wait(peer, bytes, again) {
       const waits = !stopped && queue.wait(peer, bytes, again);
-      // This is the frame's shortest possible wait. If its wait is longer, `onTime` reschedules the timer.
+      // Set the timer for the shortest time that this frame could wait. If the frame has to wait longer, `onTime`
+      // reschedules the timer.
       const delayMs = peer.isUrgent === true ? PROBE_WAIT_MS : options.waitMs;
       if (waits && options.now() + delayMs < dueMs) schedule(delayMs);
       return waits;

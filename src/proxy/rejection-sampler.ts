@@ -11,16 +11,16 @@ const PER_SECOND = 100;
 const REPEAT_MS = 5_000;
 
 /**
- * How many (peer, reason) pairs the sampler remembers. This exceeds the number of reports that the budgets allow within
- * REPEAT_MS.
+ * How many (peer, reason) pairs the sampler remembers. This is more than the number of reports that the sampler's rate
+ * limits allow within REPEAT_MS.
  */
 const REPORTED_MAX = 4_096;
 
 /**
- * Returns a function that decides whether to report a rejection. Reports are rate-limited by a common budget. A flood
- * can exhaust it, but the readiness check must still learn of rejected members. So a peer that was not reported
- * recently may then use a reserve budget. There are separate reserves for allowlisted peers and for TCP connections,
- * which spoofed datagrams from other addresses cannot drain.
+ * Returns a function that decides whether to report a rejection. All reports share one token bucket. A flood can empty
+ * that bucket, but the readiness check must still learn of rejected members. So a peer that was not reported recently
+ * may then use a reserve bucket. Allowlisted peers and TCP connections have their own reserve buckets, so that spoofed
+ * datagrams from other addresses cannot use up their tokens.
  */
 export function createRejectionSampler(admits: (address: string) => boolean): (rejection: Rejection) => boolean {
   const budget = () => createTokenBucket(BURST, PER_SECOND);

@@ -1,6 +1,7 @@
 /**
- * Timers for the data paths. They run either on a Node.js timer, or on the engine's loop (loop.ts). The engine's loop
- * blocks in the kernel, so Node.js timers never fire in its thread.
+ * Timers for the code that forwards gossip. The main thread drives them with a Node.js timer. The engine thread, which
+ * forwards gossip in its own loop (loop.ts), blocks in the kernel, so Node.js timers never fire there. That loop
+ * therefore runs the timers itself.
  */
 import { LinkedList, type Listed } from './collections.ts';
 
@@ -101,7 +102,8 @@ export function createTimerQueue(now: () => number): TimerQueue {
     },
     run(nowMs) {
       for (const row of rows) {
-        // A timer that is set during this call of `run` does not fire until the next call.
+        // A callback may add a timer to this list. Stop at the current end, so that the new timer waits for the next
+        // `run`.
         const end = row.last;
         for (let timer = row.first; timer !== undefined && timer.endMs <= nowMs; timer = row.first) {
           row.remove(timer);

@@ -113,7 +113,8 @@ function startTicker(clock: Clock, intervalMs: number): Ticker {
   let dueMs = 0;
   const wait = () => {
     const nowMs = clock.now();
-    // A Node.js timer may fire slightly early.
+    // A Node.js timer may fire slightly early. Count from `dueMs` in that case, so that the same tick does not run
+    // twice.
     dueMs = (Math.floor(Math.max(nowMs, dueMs) / intervalMs) + 1) * intervalMs;
     ticker.cancel = clock.after(Math.ceil(dueMs - nowMs), () => {
       wait();

@@ -3,7 +3,8 @@ import { setFlagsFromString } from 'node:v8';
 
 /**
  * How much a heap may grow beyond its live objects before V8 collects garbage. The default is up to 300%. V8 also
- * shrinks an idle heap, but only from the event loop, and the engine thread never returns to its event loop.
+ * shrinks an idle heap, but only from the event loop. That does not help the engine thread, which forwards gossip in a
+ * blocking loop and never returns to its event loop.
  */
 const HEAP_GROWTH_PERCENT = 25;
 

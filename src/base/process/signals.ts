@@ -1,6 +1,6 @@
 /**
- * The SIGTERM and SIGINT signals that the process has received. After `takeSignals` has installed its listeners, SIGHUP
- * does not terminate the process either.
+ * Collects the SIGTERM and SIGINT signals that the process receives. Once `takeSignals` has installed its listeners,
+ * SIGTERM, SIGINT and SIGHUP no longer terminate the process.
  */
 
 export interface Signals {

@@ -6,5 +6,5 @@ declare const BUILT_FROM: string | undefined;
 
 export const VERSION: string = packageJson.version;
 
-/** The commit hash, followed by `-dirty` if the checkout had uncommitted changes, or `unknown`. */
+/** The commit hash, or `unknown`. The hash ends in `-dirty` if the checkout had uncommitted changes. */
 export const COMMIT: string = typeof BUILT_FROM === 'string' ? BUILT_FROM : 'unknown';

@@ -5,8 +5,8 @@
 import { eastAsianWidth } from 'get-east-asian-width';
 
 /**
- * The SGR code of each tone, limited to the basic colours that every theme defines. Colour must never carry information
- * that the text lacks. Text with the `command` tone is never wrapped.
+ * The ANSI escape code (SGR) for each text style. Only the basic colours are used, because every terminal theme defines
+ * them. Colour must never carry information that the text lacks. Text in the `command` style is never wrapped.
  */
 const TONES = {
   good: '32',

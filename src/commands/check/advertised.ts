@@ -1,9 +1,9 @@
 /**
  * Evaluates members that advertise an address other than their pod's. No I/O.
  *
- * A member must advertise its pod's IP address, or its node's address with the pod's host port. Any other address is
- * a `wrong_address` if it is unroutable, if another member advertises it too, or if the member lists no peers. In the
- * remaining cases, such as NAT, the ring is `UNKNOWN`.
+ * A member must advertise its pod's IP address, or its node's address with the pod's host port. The check reports any
+ * other address as `wrong_address` if the address is unroutable, if another member advertises it too, or if the member
+ * lists no peers. In the remaining cases, such as NAT, the check gives the ring the verdict `UNKNOWN`.
  */
 
 import { groupBy } from '../../base/process/group-by.ts';
@@ -32,9 +32,11 @@ interface Advertiser {
 
 /**
  * Evaluates the members that advertise an address other than their pod's. Such an address may still reach the pod
- * through NAT. The address therefore counts as wrong only if no other host can dial it, if another member also
- * advertises it, or if the member lists only itself. `listed` holds the ring's members, except those known to belong to
- * another ring. `podCount` is the number of pods in the ring that might be gossiping.
+ * through NAT. So the address counts as wrong in only three cases: no other host can dial it, another member also
+ * advertises it, or the member's own member list contains nobody else.
+ *
+ * `listed` holds the ring's members, except those known to belong to another ring. `podCount` is the number of pods in
+ * the ring that might be gossiping.
  */
 export function judgeAdvertised(
   readers: readonly Reader[],

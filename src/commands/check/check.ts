@@ -47,16 +47,16 @@ export const PAGES_MAX_MS = 45_000;
 const HASH_RINGS = { moreMs: 10_000, lanes: 8 } as const;
 
 /**
- * The time limit for searching all pods for members that no selector matches. The search runs concurrently with the
- * other steps of the check.
+ * The check searches all pods, to find members that the selectors have missed. This is the time limit for that search,
+ * which runs concurrently with the other steps.
  */
 const SEARCH_MAX_MS = 15_000;
 
 const SEARCH_FAILED = 'The search of all pods failed, so this check may have missed members that match no selector.';
 
 /**
- * A pod that has just started briefly lists only itself. A ring that looks split is therefore read again after this
- * delay.
+ * For a short time after it starts, a pod lists only itself as a member. So if a ring looks split, the check reads it
+ * again after this delay.
  */
 export const SECOND_LOOK_MS = 3_000;
 
@@ -118,8 +118,9 @@ export async function checkCluster(options: CheckOptions): Promise<CheckReport> 
     ? await optional('ClusterRoleBindings (they reveal deleted gateways)', listAll(api, [INSTALLATIONS]))
     : [];
   const installation = installations?.[0];
-  // Some known apps can run without gossip. Reading their pods could make the result permanently unknown, so the check
-  // skips them. It only lists them as unchecked pods with a gossip port (strays.ts).
+  // Some of the apps that Ringfence recognises can run without gossip. If the check tried to read their pods, its
+  // result could be "unknown" on every run. So it skips those pods, and only lists them as unchecked pods with a gossip
+  // port (strays.ts).
   const readable = gateway.selector === undefined ? pods.filter((pod) => !knownAppOf(pod)?.mayNotGossip) : pods;
   const watched = withNamespaces(readable, namespaces);
   const survey = surveyPods(watched, gateway);
@@ -188,7 +189,7 @@ export async function checkCluster(options: CheckOptions): Promise<CheckReport> 
 
 /**
  * Returns the stage of each ring in which every pod has a fence. The stage comes from the GossipRing, which outlives
- * the gateways and can be stale. It therefore counts only while every member's node has a ready gateway.
+ * the gateways and can be stale. So a ring is included only if every member's node has a ready gateway.
  */
 function stagesOf(
   rings: readonly RingSurvey[],

@@ -24,7 +24,10 @@ export interface Facts {
    * pods.
    */
   readonly stages: ReadonlyMap<string, Stage>;
-  /** The findings of gone-gateways.ts, keyed by ring name. */
+  /**
+   * A finding for each ring that has lost its gateways but still has their nftables rules (gone-gateways.ts). Keyed by
+   * ring name.
+   */
   readonly gone: ReadonlyMap<string, CheckFinding>;
   /** The statuses of the GossipRings. They are left out if no gateway is ready, because they are then stale. */
   readonly statuses?: readonly RingStatus[];
@@ -34,7 +37,7 @@ export interface Facts {
   readonly kubectl: string;
 }
 
-/** A peer whose member list was read. */
+/** A peer that returned its member list to the check. */
 export interface Reader extends Peer {
   readonly ring: CheckedRing;
   readonly app: AppName;

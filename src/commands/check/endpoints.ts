@@ -45,14 +45,17 @@ export class PeerIndex {
     return this.#byAddress.get(endpoint.address)?.filter((peer) => isPeerAt(peer, endpoint)) ?? [];
   }
 
-  /** Returns the peers that the endpoint identifies or, if there are none, the peers that it might reach. */
+  /**
+   * Returns the peers that are known to be at the endpoint (`isPeerAt`). If there are none, returns the peers that
+   * might be there (`mayPeerBeAt`).
+   */
   candidatesAt(endpoint: Endpoint): readonly Peer[] {
     const identified = this.at(endpoint);
     if (identified.length > 0) return identified;
     return this.#byAddress.get(endpoint.address)?.filter((peer) => mayPeerBeAt(peer, endpoint)) ?? [];
   }
 
-  /** Maps all endpoints of a pod to the pod's first address. For an endpoint without a pod, returns its own address. */
+  /** Returns the first address of the pod at `endpoint`. If no pod is there, returns `endpoint.address`. */
   primaryAddressOf(endpoint: Endpoint): string {
     return this.candidatesAt(endpoint)[0]?.pod.addresses[0] ?? endpoint.address;
   }

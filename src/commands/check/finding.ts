@@ -1,4 +1,4 @@
-/** The check's findings about a ring, and the verdicts that follow from them. */
+/** The findings that `ringfence check` reports about a ring, and the verdicts that follow from them. */
 
 import { rowOf } from '../../report/findings/finding.ts';
 import type { FindingCode } from '../../report/findings/table.ts';
@@ -37,8 +37,8 @@ export function findingOf(code: FindingCode, text: string): CheckFinding {
 }
 
 /**
- * Returns the verdict for a finding code. If a verdict has the same name as the code, that verdict applies. So does the
- * verdict that a fence assigns to the code. Any other code results in `unknown`.
+ * Returns the verdict for a finding code. That is the verdict with the same name as the code, or the verdict that the
+ * table of findings gives for the code. If there is neither, returns `unknown`.
  */
 export function kindOf(code: string): CheckFinding['kind'] {
   const kinds = VERDICTS.filter((kind) => kind !== 'no_gossip' && kind !== 'well');

@@ -47,7 +47,10 @@ export interface FitFacts {
 
 const NAMESPACE = 'ringfence';
 
-/** How each level of evidence is worded in a message. The wording follows the name of a supported platform. */
+/**
+ * The phrases that tell the user how well a supported platform has been tested. In a message, the phrase comes after
+ * the platform's name.
+ */
 const CONFIDENCE: Readonly<Record<Evidence, string>> = {
   run: 'is covered by the tests',
   'run on a kernel with the same modules missing':

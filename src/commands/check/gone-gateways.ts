@@ -27,8 +27,8 @@ const WITHOUT_OBJECT: CheckFinding = findingOf(
 );
 
 /**
- * Returns the findings, keyed by ring name. If the gateways used a different selector than the check does, the check
- * may know a ring only from its GossipRing. The result includes such rings.
+ * Returns the findings, keyed by ring name. The gateways may have used a different pod selector from this check. The
+ * check may then find a ring's GossipRing but none of its pods. The result includes such rings too.
  */
 export function findGoneGateways({
   rings,

@@ -21,13 +21,13 @@ import type { PodClient, PodSession } from './pod-client.ts';
 import { type ReadPod, TIME_IS_OVER, whyUnread } from './read-pod.ts';
 import { type CheckedRing, podsOf } from './rings.ts';
 
-/** The limits for reading one hash ring. With 500 instances of 512 tokens each, it takes about 3 MB. */
+/** The limits for reading one hash ring. A hash ring of 500 instances with 512 tokens each is about 3 MB. */
 const LIMITS: PageLimits = { maxMs: 5_000, maxBytes: ANSWER_MAX_BYTES };
 /** The maximum number of keys to read. The apps have up to ten hash rings. */
 const KEYS_MAX = 32;
 /**
- * `members` is how many members the check asks for the hash rings. `components` is how many app components it searches
- * for the HTTP page on which an instance can be forgotten.
+ * The check requests the hash rings from at most `members` members. It searches at most `components` app components for
+ * the HTTP page that lets a user remove an instance from a hash ring.
  */
 const TRIED_MAX = { members: 2, components: 16 } as const;
 

@@ -77,16 +77,17 @@ export interface InstanceVerdict {
   readonly findings: readonly CheckFinding[];
   /** Messages that do not affect the verdict. */
   readonly notes: readonly string[];
-  /** The other rings and pods that instances belong to. */
+  /** The owners of the foreign instances in the hash rings. Each owner is another ring or a pod. */
   readonly owners: readonly string[];
 }
 
 /**
- * The state of an instance that has no member:
+ * The state of a hash ring instance that matches no memberlist member:
  *
+ * - `dead`: its last heartbeat is too old for it to be expected back.
  * - `awaited`: its pod exists, but has not joined for a long time.
  * - `unclear`: its last heartbeat is recent.
- * - `expiring`: the app will forget it automatically.
+ * - `expiring`: the app will remove it from the hash ring automatically.
  * - `restarting`: it may still come back.
  */
 type OrphanState = 'dead' | 'awaited' | 'unclear' | 'expiring' | 'restarting';
@@ -100,7 +101,8 @@ function stateOf(orphan: Placed, { pods, nowS }: InstanceFacts): OrphanState {
 }
 
 /**
- * A member and its instance can use different addresses of one pod, so both are compared by the pod's first address.
+ * Returns the hash ring instances that match no member. A member and its instance can use different addresses of the
+ * same pod. So each address is replaced with the pod's first address before the comparison.
  */
 export function instancesWithoutMember(
   instances: readonly Instance[],
@@ -210,8 +212,9 @@ function deadFinding(dead: readonly Placed[], facts: InstanceFacts): CheckFindin
 
 /** Adds the commands that make the app forget the instances. */
 function withForgetting(finding: CheckFinding, instances: readonly Placed[], { kubectl }: InstanceFacts): CheckFinding {
-  // Only the first COMMANDS_MAX commands are shown. Keep each instance's entries together, so that those commands
-  // forget some instances completely rather than all instances partly.
+  // Only the first COMMANDS_MAX commands are shown, and an instance needs one command for each hash ring that lists it.
+  // Group the commands by instance, so that the commands shown remove some instances from every hash ring. Otherwise
+  // they might remove every instance from only some hash rings.
   const entries = groups(instances, ({ id }) => id).flat();
   const all = entries.flatMap(({ id, ring: { page } }) => (page === undefined ? [] : forgetCommand(page, id, kubectl)));
   const commands = [...new Set(all)].slice(0, COMMANDS_MAX);

@@ -55,8 +55,8 @@ export async function connect(target: Target): Promise<Connection> {
  * Inside a pod, kubectl needs no kubeconfig.
  */
 async function needKubeconfig({ kubeconfig }: Target): Promise<void> {
-  // kubectl writes each part of the JSONPath template separately. Its first chunk of output is therefore ":" only if
-  // the kubeconfig has no clusters.
+  // kubectl writes each part of the JSONPath template separately: first the cluster names, then ":". So if the first
+  // chunk of output is just ":", the kubeconfig has no clusters.
   const names = ['config', 'view', '--output=jsonpath={.clusters[*].name}:'];
   const listed = await firstOutput(
     spawnKubectl([...flagsFor('kubectl', { kubeconfig }), ...names], 'pipe'),

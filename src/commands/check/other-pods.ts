@@ -1,6 +1,6 @@
 /**
- * Some listed members and hash ring instances match no pod in any checked ring. This module asks the API server which
- * pods they belong to.
+ * The ring's member lists and hash rings may contain addresses that match no pod in any checked ring. This module asks
+ * the API server which pods have those addresses.
  */
 
 import type { KubernetesApi } from '../../inputs/kubernetes/api.ts';

@@ -17,9 +17,9 @@ export function isOwn(member: ListedMember, ring: CheckedRing): boolean {
 }
 
 /**
- * Returns the other ring or pod that a listed member is proven to belong to. The member's address alone proves nothing,
- * because another pod may have reused it after a member of this ring died. As proof, the pod at that address must list
- * the same member, or have the member's name.
+ * Takes an entry from a ring's member list, and returns the other ring or pod that the entry is proven to belong to.
+ * The member's address alone proves nothing, because another pod may have reused it after a member of this ring died.
+ * The pod at that address must also have the member in its own member list, or have the same name as the member.
  */
 export function ownerOfMember(member: ListedMember, ring: CheckedRing, cluster: Cluster): string | undefined {
   if (isOwn(member, ring)) return undefined;
@@ -39,13 +39,14 @@ export function ownerOfInstance(instance: Instance, ring: CheckedRing, cluster: 
     isPodName: (name) => name === instance.id,
   };
   const candidates = cluster.peers.candidatesAt(instance);
-  // All `hostNetwork` pods on a node share its address and host name, so the proof can also match a pod of this ring.
+  // All `hostNetwork` pods on a node share the node's address and host name. So the instance can also match a pod of
+  // this ring.
   const readers = candidates.flatMap(({ pod }) => cluster.readersOfPod.get(pod.uid) ?? []);
   if (readers.some((reader) => reader.ring === ring && proof.isShownBy(reader))) return undefined;
   return foreignOwnerAmong(candidates, proof, ring, cluster);
 }
 
-/** The tests that prove that a member or an instance belongs to a particular pod. */
+/** The tests that prove that a member or a hash ring instance belongs to a particular pod. */
 interface Proof {
   isShownBy(reader: Reader): boolean;
   isPodName(name: string, wasRead: boolean): boolean;

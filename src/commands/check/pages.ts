@@ -45,8 +45,8 @@ export interface StoreIndex {
   readonly keys: readonly string[];
   readonly partitionKeys: readonly string[];
   /**
-   * One sample key for each of the remaining codecs. The index does not keep them all, because Mimir's HA tracker alone
-   * can have thousands of keys.
+   * One sample key for each codec other than those of hash rings and partition rings. The index does not keep every
+   * such key, because Mimir's HA tracker alone can have thousands.
    */
   readonly otherKeys: readonly { readonly key: string; readonly codec: string }[];
   /** The app's time, in Unix seconds. */

@@ -1,6 +1,6 @@
 /**
- * Formats the problems that control/ring/partitions.ts finds in a ring's partition rings, and lists the keys that were
- * not read. No I/O.
+ * Formats the problems that control/ring/partitions.ts finds in dskit's partition rings. Also lists the KV keys that
+ * the check did not read. No I/O.
  */
 
 import { groups } from '../../base/process/group-by.ts';
@@ -34,8 +34,8 @@ export function partitionVerdict(
     pods: facts.pods,
     nowS: facts.nowS,
   });
-  // A partition's owner looks dead if it is cut off, or is in the other half of a split ring. In those cases, do not
-  // report unowned partitions.
+  // A partition's owner can look dead merely because it is cut off, or because the ring has split in two. In those
+  // cases, do not report that a partition has no owner.
   const unowned = areMembersWrong ? [] : problems.unowned;
   const failing = unowned.filter(({ failsQueries }) => failsQueries);
   const inactive = unowned.filter(({ failsQueries }) => !failsQueries);
@@ -62,7 +62,7 @@ export function partitionVerdict(
   return { findings: findings.filter((one) => one !== false), notes: notes.filter((one) => one !== false) };
 }
 
-/** Unowned partitions that all have the same key. */
+/** Partitions that have no live owner. All of them are stored under the same KV key. */
 type Unowned = readonly [UnownedPartition, ...UnownedPartition[]];
 
 function unownedText(partitions: Unowned): string {

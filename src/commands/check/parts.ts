@@ -1,19 +1,22 @@
-/** Finds the parts of a split ring. No I/O. */
+/** Finds the separate groups of pods that a ring has split into. No I/O. */
 
 import { groupBy } from '../../base/process/group-by.ts';
 import { qualifiedName } from '../../modes/gateway/survey.ts';
 import type { Reader } from './cluster.ts';
 
 /**
- * Whether `reader` lists `other` under the member name that `other` has now. A pod gets a new member name when it
- * restarts, and an entry with the previous name does not count.
+ * Whether the member list of the pod `reader` contains the current member name of the pod `other`. A pod gets a new
+ * member name when it restarts, and an entry with the previous name does not count.
  */
 export function lists(reader: Reader, other: Reader): boolean {
   for (const self of other.selves.keys()) if (reader.members.has(self)) return true;
   return false;
 }
 
-/** Groups the pods' names so that no pod lists a pod of another group. Each name appears in only one group. */
+/**
+ * Groups the pods so that no pod has a pod of another group in its member list. Returns the pod names in each group.
+ * Each name appears in only one group.
+ */
 export function partsOf(readers: readonly Reader[]): readonly (readonly string[])[] {
   // A ring can span several namespaces, so two of its pods can have the same name.
   const byName = groupBy(readers, ({ pod }) => pod.name);

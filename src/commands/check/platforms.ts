@@ -42,8 +42,8 @@ export type Evidence = 'run' | 'run on a kernel with the same modules missing' |
 type Support =
   | { readonly works: 'yes'; readonly evidence: Evidence }
   /**
-   * `because` completes a sentence about the platform. The value `as its host` means that the platform has no kernel of
-   * its own, so support depends on the host.
+   * `because` gives the reason, as the end of a sentence about the platform. If `works` is `as its host`, the platform
+   * has no kernel of its own, so support depends on the host.
    */
   | { readonly works: 'no' | 'unknown' | 'as its host'; readonly because: string; readonly evidence?: Evidence };
 
@@ -298,7 +298,10 @@ export const PLATFORMS: readonly Platform[] = [
   ANY_OTHER,
 ];
 
-/** Returns the row for a Linux node. No platform counts as working on a kernel that is older than those tested. */
+/**
+ * Returns the entry in PLATFORMS for a Linux node. If the platform works but the node's kernel is older than any that
+ * was tested, returns OLD_KERNEL instead.
+ */
 export function platformOf(node: NodeDescription): Platform {
   const platform = PLATFORMS.find(({ match }) => isMatch(node, match)) ?? ANY_OTHER;
   return platform.works === 'yes' && isMatch(node, OLD_KERNEL.match) ? OLD_KERNEL : platform;

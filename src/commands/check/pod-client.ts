@@ -98,9 +98,10 @@ export class PodClient {
       for (const route of routes) {
         server = { pod, port, isTls: false, route };
         let page = await request(path, limits);
-        // Go's servers return 400 for plain HTTP on a TLS port.
+        // A Go server responds with status 400 to a plain HTTP request on a TLS port. So retry with TLS.
         if (page instanceof ApiError && page.status === 400) {
-          // The server may also reset the connection, which terminates a port-forward.
+          // After the 400 response, the server may reset the connection. A reset terminates the port-forward, so do not
+          // reuse it.
           if (route === 'port-forward') await closeTunnel();
           server = { ...server, isTls: true };
           page = await request(path, limits);

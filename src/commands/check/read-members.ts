@@ -13,8 +13,8 @@ import type { StrayApp } from './strays.ts';
 const LANES = 50;
 
 /**
- * A stray app appears to gossip but is in no selected ring (strays.ts). The check tries this many of its pods before
- * concluding that the app has no known status page.
+ * Some apps appear to gossip, but are in none of the selected rings (strays.ts). The check queries this many pods of
+ * such a stray app before it concludes that the app has no known status page.
  */
 const STRAY_SAMPLE = 2;
 

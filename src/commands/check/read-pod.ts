@@ -68,8 +68,8 @@ const PAGE_LIMITS: PageLimits = { maxMs: 5_000, maxBytes: 4 * 1024 * 1024 };
 const HTTP_PORT_NAMES = ['http-metrics', 'prom-metrics', 'http', 'http2', 'web', 'http-web', 'metrics'];
 const PORTS_MAX = 3;
 /**
- * Alertmanager's default ports. Kafka uses the same two ports, so the check takes them for Alertmanager's only on pods
- * that are known to be members.
+ * Alertmanager's default ports. Kafka uses the same two ports. So the check assumes that they belong to Alertmanager
+ * only if the pod is known to be a member.
  */
 export const ALERTMANAGER_PORTS = { http: 9093, gossip: 9094 } as const;
 
@@ -146,7 +146,7 @@ export async function readPodPages(client: PodClient, peer: Peer, role: Role, de
 function appsToTry({ pod, port }: Peer, role: Role): readonly [App, ...App[]] {
   const isAlertmanager = pod.labels[APP_NAME_LABEL] === 'alertmanager' || 'alertmanager' in pod.labels;
   if (role === 'sibling') return [isAlertmanager ? ALERTMANAGER : DSKIT];
-  // dskit's page describes the pod's main gossip port, not this one.
+  // Skip dskit's memberlist status page, because it describes only the pod's main gossip port.
   if (role === 'second_port') return [CORTEX_ALERTMANAGER, ALERTMANAGER];
   if (isAlertmanager || port === ALERTMANAGER_PORTS.gossip) return [ALERTMANAGER, CORTEX_ALERTMANAGER, DSKIT];
   return [DSKIT, ALERTMANAGER];
@@ -217,7 +217,10 @@ function httpPortsOf({ containers, httpPorts = [] }: Pod, defaults: readonly num
 
 export const TIME_IS_OVER = 'the check ran out of time';
 
-/** Explains why the response for `what` is not the `expected` page. */
+/**
+ * Explains why a request did not return the expected page. `what` names the requested resource, and `expected`
+ * describes the expected content, such as "a member list".
+ */
 export function whyUnread(what: string, page: Page, expected: string): string {
   if (typeof page === 'string')
     return /^\s*</.test(page)

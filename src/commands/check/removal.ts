@@ -82,9 +82,9 @@ function readInstallation(object: unknown): Installation {
 
 /**
  * Builds the commands that remove the leftover nftables rules. A ring splits if its rules are removed on only some
- * nodes, and the removal pods start many seconds apart. Each pod therefore waits after it starts. Once all pods have
- * responded, the script tells them all to remove their node's rules at the same moment. `kubectl` is the kubectl
- * invocation to use.
+ * nodes, and the removal pods start many seconds apart. Each pod therefore waits after it starts. Once the script has
+ * reached every pod, it tells them all to remove their node's rules at the same moment. The commands use the text in
+ * `kubectl` to run kubectl.
  */
 export function removalOf(installation: Installation | undefined, nodes: readonly Node[], kubectl: string): Removal {
   const { namespace = NAME, image, netnsDir, pullSecrets = [] } = installation ?? {};

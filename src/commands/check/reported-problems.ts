@@ -1,6 +1,6 @@
 /**
- * Extracts a ring's problems from its GossipRing's status, because fences detect problems that no app's page shows. No
- * I/O.
+ * Extracts a ring's problems from the status of its GossipRing. Fences detect some problems that the apps' own status
+ * pages do not show. No I/O.
  */
 
 import type { RingStatus } from '../../modes/leader/status.ts';
@@ -20,14 +20,14 @@ export function reportedProblems(status: RingStatus): readonly CheckFinding[] {
 }
 
 /**
- * Returns the headline finding of a GossipRing's status. The status has no other findings if an older Ringfence release
- * wrote it, or if an older CRD made the API server prune the full list.
+ * Returns the main finding in a GossipRing's status. Sometimes this is the only finding available: an older Ringfence
+ * release does not write the full list (`allFindings`), and with an older CRD the API server prunes that list.
  */
 function headlineOf({ findings: headline, allFindings }: RingStatus): readonly Reported[] {
   if (headline === undefined) return [];
   const { kind, head, text } = headline;
   // An older Ringfence release writes no finding code, and a newer one may write a code that this release does not
-  // know. In both cases, fall back to the finding's kind.
+  // know. In both cases, use the `kind` field as the code if it indicates a broken ring.
   const code = rowOf(headline).level === undefined && isBroken(kind) ? kind : headline.code;
   if (code === undefined) return [];
   const listed = allFindings?.find((one) => one.code === code);

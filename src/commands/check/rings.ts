@@ -14,7 +14,7 @@ export interface Peer {
 export interface CheckedRing {
   readonly cluster: string;
   readonly members: readonly Peer[];
-  /** Other pods of the same release, which count as members only if they gossip. */
+  /** Other pods of the same Helm release. They count as members only if they gossip. */
   readonly siblings: readonly Peer[];
   /** Set if the check suspects that this ring is really several rings. The text gives the reason. */
   readonly doubt: string | undefined;

@@ -15,24 +15,25 @@ import type { Reading } from './read-pod.ts';
 import { type CheckedRing, type Peer, peerKey, peersOf } from './rings.ts';
 import { someOf } from './some-of.ts';
 
-/** The strays of one app on one port. */
+/** The pods of one app that appear to gossip on the same port, although no selected ring covers that port. */
 export interface StrayApp {
   readonly name: string;
   readonly peers: readonly [Peer, ...Peer[]];
   /**
-   * Why the pods are strays:
+   * Why no selected ring covers the pods' gossip port:
    *
-   * - `nameless`: a gateway would select them, but cannot determine their ring's name.
-   * - `sidecar`: they belong to a known app, and gateways skip them because they have sidecars.
-   * - `second_port`: they are already in a ring through another port.
-   * - `unselected`: only their ports suggest that they gossip.
+   * - `nameless`: a gateway would select the pods, but cannot determine their ring's name.
+   * - `sidecar`: the pods belong to a known app, and gateways skip them because they have sidecars.
+   * - `second_port`: the pods are already in a ring through another port.
+   * - `unselected`: only the pods' ports suggest that they gossip.
    */
   readonly kind: 'nameless' | 'sidecar' | 'second_port' | 'unselected';
   /** Why a gateway skips the pods, as text to follow "such a pod". */
   readonly why: string;
   /**
-   * True in two cases: the app usually runs without gossip and has no status page that would show whether it gossips,
-   * or the app's owners have opted out.
+   * Whether to leave the pods out of the messages about unchecked pods. This is true in two cases:
+   * - The app usually runs without gossip, and has no status page that would show whether it gossips.
+   * - The pods have opted out of Ringfence.
    */
   readonly isExempt: boolean;
 }
@@ -49,7 +50,7 @@ export interface SortedStrays {
   readonly rings: readonly CheckedRing[];
   /** Messages about pods that look like members but were not checked. */
   readonly unchecked: readonly string[];
-  /** Messages about all pods with a gossip port that belongs to no checked ring. */
+  /** Messages about the pods that have a gossip port outside all checked rings. */
   readonly strays: readonly string[];
 }
 
@@ -101,15 +102,18 @@ export function findStrays({ survey, watched, searched }: StrayFacts): readonly 
   });
 }
 
-/** Divides the strays into rings to check and pods to list. `selected` holds the rings that a gateway would find. */
+/**
+ * Sorts the apps that no selected ring covers. Some are checked as rings of their own, and the rest are only listed.
+ * `selected` holds the rings that a gateway would find.
+ */
 export function sortStrays(
   apps: readonly StrayApp[],
   selected: readonly CheckedRing[],
   readings: Readings,
 ): SortedStrays {
   const kindsOf = ({ peers }: StrayApp) => peers.map((peer) => readings.get(peerKey(peer))?.kind);
-  // Some strays may really belong to a selected ring. That ring's result already reports them, as members that lack the
-  // ring's pod labels.
+  // Some of these pods may belong to a selected ring after all. The result for that ring already reports them as
+  // members that lack the ring's pod labels.
   const isInSelectedRing = (app: StrayApp) => selected.some((ring) => mayBeOneRing(app.peers, ring.members, readings));
   const readable = apps.filter((app) => kindsOf(app).includes('read') && !isInSelectedRing(app));
   const rest = apps.filter((app) => !readable.includes(app));
@@ -132,19 +136,19 @@ export function sortStrays(
 
 function isWorthNaming({ kind, peers }: StrayApp): boolean {
   const [{ pod, port }] = peers;
-  // A second port counts only if the pod declares it. An undeclared port is only a guess, based on Alertmanager's
-  // default port.
+  // Report a pod's second gossip port only if the pod spec declares it. An undeclared port is only a guess, based on
+  // Alertmanager's default port.
   if (kind === 'second_port') return pod.containers.some(({ ports }) => ports.some((one) => one.port === port));
-  // An app with a single pod has no peers to gossip with, even if its chart declares the port.
+  // An app with a single pod has no peers to gossip with, even if its Helm chart declares a gossip port.
   return kind !== 'unselected' || peers.length > 1;
 }
 
 const isFoundByPort = ({ kind }: StrayApp): boolean => kind === 'unselected' || kind === 'second_port';
 
 /**
- * Groups stray apps into rings. If each component has its own app label, one ring looks like several apps. Apps in one
- * namespace that gossip together are therefore treated as one ring, unless they belong to different Helm releases.
- * Treating them as separate rings would risk a false report of a merge.
+ * Groups the apps that no selected ring covers into rings. If each component has its own app label, one ring looks like
+ * several apps, and checking them separately could falsely report a merge. So apps in one namespace that gossip
+ * together count as one ring, unless they belong to different Helm releases.
  */
 function joinApps(apps: readonly StrayApp[], readings: Readings): readonly (readonly [StrayApp, ...StrayApp[]])[] {
   const left = new Set(apps);

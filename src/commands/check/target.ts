@@ -1,4 +1,7 @@
-/** The cluster that the user selected, as flags for the kubectl and helm commands that the check runs or prints. */
+/**
+ * Builds the kubectl and helm flags that select the user's Kubernetes cluster. The check adds them to the commands that
+ * it runs or prints.
+ */
 
 import { shellWord } from '../../core/protocol/codec/text.ts';
 

@@ -2,8 +2,9 @@
  * Compares the member lists of each ring with the cluster's pods. A ring is never reported as healthy if any of its
  * data could not be read. No I/O.
  *
- * A listed member can have the address of another ring's pod. That alone does not prove a merge, because the address
- * may have been reused. As proof, the pod must also list the member, or have the member's name.
+ * A member of ring A can have the address of a pod of ring B. That alone does not prove a merge, because the address
+ * may have been reused. The merge is proven only if that pod's member list also contains the member, or if the pod has
+ * the member's name.
  */
 
 import { groups } from '../../base/process/group-by.ts';
@@ -146,8 +147,8 @@ function checkRing(ring: CheckedRing, cluster: Cluster): RingCheck {
 }
 
 /**
- * With any of these findings, an instance without a member may be alive in a part of the ring that the check did not
- * see.
+ * The findings that mean that the check may have missed a part of the ring. A hash ring instance that matches no listed
+ * member may then still be alive in that part.
  */
 const WRONG_MEMBERS: readonly string[] = [
   'cut_off',
@@ -195,9 +196,10 @@ function judgeStore(
 }
 
 /**
- * Classifies the running pods that returned no member list. An unresponsive pod counts as unread, because it may be a
- * member that is cut off. A pod that definitely has no such page counts as unread only if a member lists it. Otherwise
- * it is another pod of the release, such as a cache, or a component that never loads memberlist.
+ * Classifies the running pods that returned no member list. A pod that does not respond may be a member that is cut
+ * off, so it goes into `unread`. A pod that definitely has no memberlist status page goes into `unread` only if a
+ * member lists it. Otherwise it is some other pod of the release, such as a cache, or a component that never loads
+ * memberlist.
  */
 function silentPods(
   ring: CheckedRing,
@@ -213,8 +215,8 @@ function silentPods(
     if (reading === undefined || reading.kind === 'read') continue;
     const isMember = members.has(peer);
     const isListed = listedPeers.has(peer);
-    // A selected member is expected to serve the status page. If it returns 404, conclude that it has no such page only
-    // if other pods of the app do serve one.
+    // A pod that is selected as a member should serve the memberlist status page. If such a pod returns 404, conclude
+    // that it lacks the page only if other pods of the app do serve the page.
     const lacksPage = (one: UnreadPod) => (isMember ? one.isNotFound === true && listed.length > 0 : one.hasNoPage);
     if (reading.kind === 'unread' && (isListed || !lacksPage(reading))) unread.push({ pod: peer.pod, ...reading });
     else if (isMember) idle++;

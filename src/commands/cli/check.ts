@@ -180,7 +180,7 @@ export function formatReport(report: CheckReport, context: string | undefined): 
   ];
 }
 
-/** Explains what `gossip ok` does not cover. */
+/** Returns the lines that tell the user what was not checked for the rings that passed. */
 function scopeLines(rings: readonly RingCheck[]): Block[] {
   const passed = rings.filter(({ verdict }) => verdict === 'well');
   if (passed.length === 0) return [];

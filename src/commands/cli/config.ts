@@ -42,7 +42,7 @@ export function readConfigFile(file: string): Config {
   return orExit(() => loadConfig(file, process.env));
 }
 
-/** Loads a gateway's file. Throws a CliError if it configures fences. */
+/** Loads a gateway's configuration file. Throws a CliError if the file has a `fences` section instead of `gateway`. */
 export function readGatewayFile(file: string): GatewayFile {
   return expectGateway(file, readConfigFile(file));
 }

@@ -41,8 +41,8 @@ export async function run(file: string, engines = createEngines()): Promise<numb
     ownLabel: (name) => configOf(name)?.label,
     peerText: (name) => peerTextOf(configOf(name)?.sources ?? []),
   });
-  // If a data path's worker dies, the process exits immediately (transparent.ts). The last log lines must still be
-  // flushed.
+  // If a worker thread that forwards gossip dies, the process exits immediately (transparent.ts). Flush the last log
+  // lines even in that case.
   process.once('exit', () => log.close());
   const crashed = watchCrashes(log);
   const signals = takeSignals();

@@ -6,8 +6,8 @@ import type { Story } from '../../report/admin/overview/model.ts';
 
 export interface Chapters {
   /**
-   * Adds a chapter. If it has a command, the chapter asks the user to run that command, and the next chapter replaces
-   * it.
+   * Adds a chapter. A chapter with a command asks the user to run that command. Such a chapter is removed when the next
+   * one is added.
    */
   add(text: string, command?: string): void;
   /** Adds the final chapter. */

@@ -68,7 +68,8 @@ interface DemoOptions extends Place {
 }
 
 /**
- * Runs the demo until a signal stops it or, without fences, until the rings have merged. Resolves with the exit code.
+ * Runs the demo until a signal stops it. A demo without fences also ends when the rings have merged. Resolves with the
+ * exit code.
  */
 export async function demo(options: DemoOptions): Promise<number> {
   const { fenced, net, gossipPort, out = process.stdout, speed = 1 } = options;

@@ -199,7 +199,7 @@ export async function createFencedTransport(
   };
 }
 
-/** How long the gate waits to match an accepted connection to a dial. */
+/** How long the loopback listener waits to match an accepted connection to one that the member dialled. */
 const GATE_TIMEOUT_MS = 2_000;
 
 interface Gate {
@@ -229,7 +229,7 @@ async function openGate(address: string, forward: (socket: Socket, to: Endpoint)
     socket.on('error', () => socket.destroy());
     arrived.set(port, socket);
     setTimeout(() => {
-      // If it is still unmatched, the connection did not come from the member.
+      // If no dial from this source port has been registered by now, the connection did not come from the member.
       if (arrived.get(port) === socket) arrived.delete(port) && socket.destroy();
     }, GATE_TIMEOUT_MS).unref();
     match(port);

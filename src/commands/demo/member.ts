@@ -70,7 +70,7 @@ export class EmbeddedMember implements ExchangeHost {
   #round: Member[] = [];
   #streams = 0;
 
-  /** Starts gossiping, probing and syncing at once (state.go `schedule`). */
+  /** Immediately starts the timers for gossip, probes and push/pulls (state.go `schedule`). */
   constructor(
     settings: MemberSettings,
     transport: Transport,
@@ -101,14 +101,17 @@ export class EmbeddedMember implements ExchangeHost {
   }
 
   /**
-   * Exchanges member tables with the member at `to`, and resolves with the number of states received. Rejects with an
-   * ExchangeError.
+   * Exchanges member tables with the member at `to`. Resolves with the number of members in the received table. Rejects
+   * with an ExchangeError.
    */
   join(to: Endpoint): Promise<number> {
     return pushPull(to, true, this);
   }
 
-  /** Announces that this member is leaving, for at most `timeoutMs`, and then stops. */
+  /**
+   * Announces that this member is leaving, and then stops. Waits at most `timeoutMs` for the announcement to be
+   * gossiped.
+   */
   async leave(timeoutMs: number): Promise<void> {
     await within(this.table.leave(), timeoutMs);
     await this.stop();

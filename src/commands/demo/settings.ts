@@ -49,12 +49,12 @@ export const PACKET_MAX_BYTES = 1_400;
 export const VERSIONS = Uint8Array.of(1, 5, 2, 0, 0, 0);
 
 /**
- * The maximum number of members in a table, including dead ones. The demo has about a dozen, and the limit stops other
- * senders from exhausting memory.
+ * The maximum number of members in a member table, including dead ones. The demo has only about a dozen members. The
+ * limit stops other senders from exhausting memory.
  */
 export const MEMBERS_MAX = 1_000;
 
-/** The size limit of a stream, enough for MEMBERS_MAX states and some user state. */
+/** The size limit of a stream. It is enough for a push/pull with MEMBERS_MAX members and some user state. */
 export const STREAM_MAX_BYTES = 4 * 1024 * 1024;
 
 /** The maximum number of concurrent streams (net.go `maxPushPullRequests`). */

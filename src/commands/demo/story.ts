@@ -90,7 +90,7 @@ async function replaceGreen2({ pods, narrator }: Play): Promise<void> {
   narrator.say('green', 'tempo-green', 'green-3 replaces green-2, at a new address');
 }
 
-/** Makes a green member dial the stale address of green-2. */
+/** Makes a member of the ring tempo-green dial the address that the dead pod green-2 had. */
 async function rejoin({ pods, narrator, chapters, signal }: Play, turn: number): Promise<void> {
   const greens = pods.running('tempo-green').filter(({ spec }) => spec.name !== 'green-3');
   const dialler = greens[turn % greens.length];
@@ -117,7 +117,7 @@ async function rejoin({ pods, narrator, chapters, signal }: Play, turn: number):
     );
 }
 
-/** Continues after the opening, with fences, until `signal` is aborted. */
+/** Plays the rest of the demo with fences, until `signal` is aborted. Call it after `playOpening`. */
 export async function playFenced(play: Play, fences: StoryFences, mergeCommand: string): Promise<never> {
   const { chapters, signal, speed } = play;
   const openedMs = performance.now();
@@ -138,8 +138,8 @@ export async function playFenced(play: Play, fences: StoryFences, mergeCommand: 
 }
 
 /**
- * Continues after the opening until `signal` is aborted. The fences reject one join, and are then lowered to `observe`
- * so that the rings merge.
+ * Plays the rest of the demo, until `signal` is aborted. Call it after `playOpening`. The fences reject one join. The
+ * demo then lowers them to `observe`, so that the rings merge.
  */
 export async function playMerge(play: Play, fences: StoryFences, enforceCommand: EnforceCommand): Promise<never> {
   const { pods, narrator, chapters, signal, speed } = play;
@@ -251,7 +251,7 @@ const TIMING = { ...LAN_TIMING, pushPullIntervalMs: 5_000, streamTimeoutMs: 3_00
 export interface PodSpec {
   readonly name: string;
   readonly cluster: ClusterName;
-  /** The endpoint that its peers dial. */
+  /** The endpoint at which other members dial this pod. */
   readonly endpoint: Endpoint;
 }
 
@@ -287,7 +287,7 @@ interface Pods {
   start(name: string): Promise<Pod>;
   /** Stops the pod at once, without leaving the ring. */
   kill(name: string): Promise<void>;
-  /** All pods leave their rings, for at most `timeoutMs`, and stop. */
+  /** Makes every pod leave its ring, and then stops the pods. Waits at most `timeoutMs` for them to leave. */
   leaveAll(timeoutMs: number): Promise<void>;
 }
 

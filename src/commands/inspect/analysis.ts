@@ -1,7 +1,7 @@
 /**
- * Analyses the frames of a capture, and collects the data for the report. capture/dissect.ts yields UDP datagrams and
- * TCP connections, which packet.ts and stream.ts decode. The results go to the rings (gossip.ts), the findings and the
- * traffic tables.
+ * Analyses the frames of a capture, and collects the data for the report. capture/dissect.ts extracts UDP datagrams and
+ * TCP connections, and packet.ts and stream.ts decode them. The decoded messages update what is known about each ring
+ * (gossip.ts), the findings and the traffic tables.
  */
 
 import { REASON_SENTENCES } from '../../core/policy/reason.ts';
@@ -94,9 +94,9 @@ export class Analysis {
   }
 
   /**
-   * Whether `port` is one of the configured gossip ports. A client of any other service may happen to use a gossip port
-   * as its source port. Traffic to any other destination port therefore counts as gossip only if its content looks like
-   * gossip.
+   * Whether `port` is one of the configured gossip ports. Callers pass the destination port, because a client of an
+   * unrelated service may happen to use a gossip port as its source port. If the destination is not a gossip port,
+   * traffic counts as gossip only if its content looks like gossip.
    */
   #isGossipPort(port: number): boolean {
     return !this.ports.any && this.ports.matches(port);

@@ -73,8 +73,8 @@ export function labelText(label: Uint8Array): LabelText {
 
 interface KnownLabel {
   /**
-   * A copy of the label's bytes, shared by the frames with that label. The ring's tables keep these bytes, so a view
-   * instead of a copy would keep a whole chunk of the capture in memory.
+   * A copy of the label's bytes, shared by the frames with that label. The ring's tables keep a reference to these
+   * bytes. If they were a subarray of the capture, a whole chunk of the capture would stay in memory.
    */
   readonly bytes: Uint8Array;
   readonly text: LabelText;
@@ -206,7 +206,8 @@ export class Rings {
       }
       const ring = createGossipView({
         startedMs: source.atMs,
-        // No warm-up is needed, because a capture has all frames in order.
+        // A running fence needs a warm-up period to learn which members are its own. That is unnecessary here, because
+        // a capture has all frames in order.
         warmUpMs: 0,
         identity: NO_IDENTITY_RULES,
         graceMs: 0,
@@ -220,7 +221,7 @@ export class Rings {
   }
 }
 
-/** A GossipView uses the time 0 if the capture has no timestamps. */
+/** Formats a time from a GossipView. Returns null for the time 0, which means that the capture has no timestamps. */
 function ringTimeText(atMs: number): string | null {
   return atMs === 0 ? null : timeText(atMs);
 }

@@ -28,7 +28,10 @@ interface InputOptions {
   readonly follow: boolean;
   /** Stops reading when aborted. */
   readonly signal: AbortSignal;
-  /** Called with the size of each chunk before decompression, and the file's size, which is 0 for a pipe. */
+  /**
+   * Called for each chunk that is read. `bytes` is the chunk's size before decompression. `totalBytes` is the file's
+   * size, or 0 for a pipe.
+   */
   onRead(bytes: number, totalBytes: number): void;
 }
 

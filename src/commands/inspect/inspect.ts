@@ -163,7 +163,7 @@ class Output {
     else this.#framesLeftOut++;
   }
 
-  /** What `--follow` writes every SUMMARY_INTERVAL_MS. */
+  /** Adds a summary of `report` to the output. With `--follow`, this is called every SUMMARY_INTERVAL_MS. */
   summary(report: Report): void {
     const { capture, labels, members, findings, problems } = report;
     const summary = {

@@ -53,8 +53,8 @@ export class Merges {
   /** Keyed by label and member name. */
   readonly #members = new Map<string, Member>();
   /**
-   * The first member seen at each address, keyed by label and address. Null once a second member has been reported
-   * there.
+   * The first member seen at each address, keyed by cluster label and address. The value becomes null when a second
+   * member appears at the address, so that the change is reported only once.
    */
   readonly #owners = new Map<string, Sighting | null>();
 
@@ -151,8 +151,9 @@ function unite([largest = [], ...others]: readonly Member[][]): void {
 }
 
 /**
- * Returns the two groups that the tables of a push/pull represent, if both are large enough to be rings and they barely
- * overlap. Some overlap is allowed, because UDP gossip may already have spread a few names from one group to the other.
+ * Checks whether a push/pull connected two separate groups of members, and returns those groups if it did. Each group
+ * must be large enough to be a ring, and the two member tables must barely overlap. Some overlap is allowed, because
+ * UDP gossip may already have spread a few names from one group to the other.
  */
 function separateGroups(asked: readonly Member[], answered: readonly Member[]): readonly Member[][] | undefined {
   const mine = without(asked, answered);
@@ -196,8 +197,8 @@ function handoverAtSender({ rows, evidence }: Table): Handover | undefined {
 }
 
 /**
- * Gossip about the address's old member may arrive after gossip about its new member. The message therefore does not
- * say which name came first.
+ * Describes an address that passed from one member to another. Gossip about the old member may arrive after gossip
+ * about the new member, so the text does not say which name came first.
  */
 function handoverText([one, other]: Handover): string {
   return `the member name at ${one.place} changed (${one.name}, ${other.name})`;

@@ -74,9 +74,11 @@ export interface MemberRow {
   /** Protocol and delegate versions as min-max (current); null when the gossip gave none. */
   readonly versions: string | null;
   readonly zone: string | null;
-  /** The label of the ring that lists the member. A member of two rings has two rows. */
+  /**
+   * The cluster label of the ring that lists the member. If two rings list the member, it has one row for each ring.
+   */
   readonly label: LabelText;
-  /** All labels under which this name, address and port were gossiped alive. */
+  /** Every cluster label of the gossip that reported this member as alive, with the same name, address and port. */
   readonly labels: readonly LabelText[];
   readonly lastAt: string | null;
 }
@@ -125,10 +127,13 @@ export interface Evidence {
   /** The frame's 1-based number in the capture, as in tcpdump and Wireshark. */
   readonly frame: number;
   readonly at: string | null;
-  /** The sender's `address:port`, or null for a bare gossip packet from hex text. */
+  /** The sender's `address:port`. Null if the input was a hex dump of a gossip packet, which has no addresses. */
   readonly from: string | null;
   readonly label: LabelText;
-  /** `alive`, `push/pull`, `packet`, `stream`, `answer`, or the reason of a problem. */
+  /**
+   * The kind of frame: `alive`, `push/pull`, `packet`, `stream` or `answer`. If the frame is evidence of a Problem,
+   * this is the problem's `reason`.
+   */
   readonly what: string;
 }
 
@@ -144,7 +149,7 @@ export interface Problem {
 
 /** A decoded packet, or a TCP exchange that has ended. */
 export interface FrameLine {
-  /** For a TCP exchange, its last frame. */
+  /** The frame's number in the capture. For a TCP exchange, this is the number of the last frame. */
   readonly frame: number;
   readonly at: string | null;
   readonly protocol: FlowRow['protocol'];

@@ -201,7 +201,7 @@ class StreamSide {
   failure: CodecFailure | undefined;
   hasPushPull = false;
   readonly #options: StreamOptions;
-  /** The member that sends this side of the stream. Its timestamp is that of the bytes currently being read. */
+  /** The member that sends this side of the stream, and the capture time of the bytes that are being read. */
   #sender: Sender;
   readonly #sealed: Collector;
   /** The size of the encrypted message, once its header has arrived. */
@@ -328,10 +328,10 @@ const COLLECTED_TOTAL_MAX_BYTES = 128 * 1024 * 1024;
 /** The approximate memory size of a push/pull row, excluding its name. */
 const TABLE_ROW_BYTES = 128;
 
-/** Tracks the total bytes buffered by all collectors. */
+/** Tracks the total bytes that are buffered for incomplete messages, across all connections. */
 export class CollectBudget {
   bytes = 0;
-  /** How many collectors dropped their data because a buffer limit was reached. */
+  /** How many Collector objects discarded their buffered data because a size limit was reached. */
   refused = 0;
 
   /** Whether a collector that holds `held` bytes may take `more`. */

@@ -47,7 +47,7 @@ interface LabelTraffic {
 }
 
 export class Traffic {
-  /** The number of frames and problems that were omitted because of the limits. */
+  /** How many frames were omitted because of FLOWS_MAX or LABELS_MAX, and how many problems because of PROBLEMS_MAX. */
   readonly leftOut = { flows: 0, labels: 0, problems: 0 };
   readonly #flows = new Map<string, Writable<FlowRow>>();
   readonly #labels = new Map<LabelText, LabelTraffic>();

@@ -16,7 +16,7 @@ export interface Cluster extends Target {
   readonly defaultNamespace?: string | undefined;
 }
 
-/** Rejects with a CliError. */
+/** Determines which kubeconfig context to use. Rejects with a CliError if there is no usable context. */
 export async function resolveCluster({ kubeconfig, context: requested }: Target): Promise<Cluster> {
   const config = fieldsOf(JSON.parse(await readKubeconfig(kubeconfig)));
   const contexts = listOf(config['contexts']).map(fieldsOf);

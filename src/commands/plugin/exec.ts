@@ -1,4 +1,4 @@
-/** Runs `ringfence` in a gateway's pod with `kubectl exec`. No shell is involved on either side. */
+/** Runs `ringfence` in a gateway's pod with `kubectl exec`. No shell is involved, either locally or in the pod. */
 
 import { createInterface } from 'node:readline';
 import type { Readable } from 'node:stream';

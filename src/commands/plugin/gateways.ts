@@ -41,7 +41,8 @@ export class Gateways {
   }
 
   /**
-   * Returns `first` if it has a fence in the chosen ring, and otherwise a gateway that does. Rejects with a CliError.
+   * Returns a gateway that has a fence in the chosen ring. The gateway passed as `first` is preferred. Rejects with a
+   * CliError.
    */
   async findWith(choice: Choice, first: Gateway): Promise<Gateway> {
     const hasChoice = (overview: Overview) => chosenRings(overview, choice).length > 0;

@@ -6,7 +6,10 @@ export function failure(message: string, exitCode: number = EXIT.failure): CliEr
   return new CliError(exitCode, [oneLine(`kubectl ringfence: ${message}`)]);
 }
 
-/** `permission` is a verb and a resource, such as `create on pods/exec`. */
+/**
+ * Returns the error for a missing RBAC permission. `permission` names a verb and a resource, such as `create on
+ * pods/exec`.
+ */
 export function forbidden(permission: string, namespace: string): CliError {
   return failure(
     `you lack the RBAC permission ${permission} in namespace ${namespace}. Ask for the Role in docs/reference/kubectl-plugin.md`,

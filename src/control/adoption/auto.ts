@@ -19,12 +19,12 @@ import {
   whyImpossible,
 } from './stage-guard.ts';
 
-/** How often auto evaluates the next step. */
+/** How often the fence checks whether it can make the next automatic stage change. */
 export const CHECK_INTERVAL_MS = 1_000;
 
 /**
- * The minimum time between two log lines about what auto is waiting for. The reason changes often as members come and
- * go.
+ * The minimum time between two log lines that say why the automatic stage change is waiting. The reason changes often
+ * as members come and go.
  */
 export const LOG_INTERVAL_MS = 10_000;
 
@@ -39,9 +39,9 @@ interface AutoOptions {
   settleMs(): number;
   random(): number;
   stage(): Stage;
-  /** The target stage, which the fence moves towards while auto is off. */
+  /** The target stage. The fence moves towards it unless `stage: auto` is in effect. */
   goal(): Stage | undefined;
-  /** Whether the next step can be evaluated. False while the stage is changing or unknown. */
+  /** Whether the fence can evaluate the next stage change. False while the stage is changing or unknown. */
   canEvaluate(): boolean;
   hasLeader(): boolean;
   whyManualStepNeeded(to: Stage): string | undefined;
@@ -75,7 +75,9 @@ export function createAuto(options: AutoOptions): Auto {
   const { clock } = options;
   let { on } = options;
   let settling: Settling | undefined;
-  /** Jitter: a random factor applied to the time for which the step must stay safe. */
+  /**
+   * A stage change must stay safe for some time before the fence makes it. This random factor adds jitter to that time.
+   */
   let factor = 1;
   let waitMs = 0;
   let waitReason = NOT_WAITING;
@@ -170,8 +172,8 @@ export function createAuto(options: AutoOptions): Auto {
 }
 
 /**
- * Returns a key that identifies the objections to a step. The key omits the objections' texts, because those contain
- * counts and ages that change constantly.
+ * Returns a key that identifies the problems that block a stage change. The key omits the descriptions of the problems,
+ * because they contain counts and ages that change constantly.
  */
 function keyOf({ to, readiness, against }: Step): string {
   const who = against.map(({ code, name, address }) => JSON.stringify([code, name, address])).sort();

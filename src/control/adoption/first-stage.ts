@@ -15,11 +15,11 @@ export interface Predecessor {
   readonly stage: Stage;
   readonly origin: StageOrigin;
   readonly manualStep: ManualStep | undefined;
-  /** The `stage` setting in its configuration. */
+  /** The `stage` setting in the replaced fence's configuration. */
   readonly configured: Stage | undefined;
   /**
-   * Whether the predecessor's stage may differ from the ring's. If so, the new fence inherits that stage only if a user
-   * lowered the predecessor's stage manually.
+   * Whether the replaced fence may be at a different stage from its ring. If so, the new fence normally does not
+   * inherit the stage. It does so only if a user had lowered the replaced fence to that stage.
    */
   readonly isProvisional: boolean;
 }
@@ -27,9 +27,9 @@ export interface Predecessor {
 /** What a gateway knows about the pod of a new fence. */
 export interface PodStart {
   readonly uid: string;
-  /** Whether the pod's app is already running. */
+  /** Whether the pod's app was already running when the fence was created. */
   readonly foundRunning: boolean;
-  /** Whether this gateway has guarded the pod before, possibly with other fences. */
+  /** Whether this gateway has run any fence for the pod before, not necessarily this one. */
   readonly wasGuarded: boolean;
   /**
    * Whether the pod's last nftables rules were removed. The gateway removes a pod's rules if they block the pod's
@@ -39,11 +39,11 @@ export interface PodStart {
   /** Whether another program took the pod's gossip port and has since released it. */
   readonly wasPortTaken: boolean;
   /**
-   * True if both conditions hold: the ring's name comes from Ringfence's table of known apps, and nothing indicates
-   * that the ring has advanced beyond `observe`.
+   * Whether the ring appears never to have left `observe`. True only if nothing indicates a higher stage, and the
+   * ring's name comes from Ringfence's table of known apps.
    */
   readonly wasNotAdvanced: boolean;
-  /** Whether the fence guards an extra gossip port. */
+  /** Whether the fence is for an additional gossip port of the pod (the `extra-ports` annotation). */
   readonly isExtraPort: boolean;
   /** Whether the gateway saw the ring before any of its pods ran. */
   readonly isRingNew: boolean;
@@ -59,8 +59,8 @@ export interface FenceStart {
   readonly predecessor?: Predecessor | undefined;
   readonly pod?: PodStart;
   /**
-   * The app's failed joins that the replaced fence had not retried yet. They may have failed because of that fence's
-   * cluster label, so the new fence takes them over.
+   * Joins that the app attempted without success, and that the replaced fence had not yet retried. That fence's cluster
+   * label may have caused the failures, so the new fence takes over the retries.
    */
   readonly openJoins?: readonly Contact[] | undefined;
 }
@@ -79,12 +79,15 @@ export interface StartFacts extends FenceStart {
 export interface FirstStage {
   readonly stage: Stage;
   /**
-   * The stage that the source in `origin` asked for. If the fence cannot run at that stage, `stage` is the nearest one
-   * at which it can.
+   * The requested stage. `origin` says where the request came from. If the fence cannot run at this stage, `stage` is
+   * the nearest possible one.
    */
   readonly wanted: Stage;
   readonly origin: StageOrigin;
-  /** Whether `stage` is only a placeholder until the first peers' fences have responded. */
+  /**
+   * Whether `stage` is only a placeholder. The fence learns its real stage from the fences of the first peers that the
+   * app gossips with.
+   */
   readonly starting: boolean;
   readonly manualStep?: ManualStep | undefined;
   /** Whether the stage was inherited from the replaced fence. If so, `origin` is inherited too. */
@@ -102,10 +105,10 @@ export function predecessorOf(machine: StageMachine, { stage: configured }: Fenc
 }
 
 /**
- * Returns the stage at which a fence starts. The first of these sources that has a stage wins: the configuration, the
- * fence being replaced, the state file, the fences of the app's first peers, and the GossipRing. Without any of them,
- * `defaultStage` decides. If the result has `starting` set, query the peers' fences and call this function again with
- * their stages.
+ * Returns the stage at which a fence starts. The sources are tried in this order: the configuration, the fence being
+ * replaced, the state file, the fences of the app's first peers, and the GossipRing. If none of them has a stage,
+ * `defaultStage` decides. If the result has `starting` set, the caller must ask the peers' fences for their stages, and
+ * call this function again with `peerStages`.
  */
 export function firstStage(config: FenceConfig, facts: StartFacts): FirstStage {
   const { predecessor, pod, peerStages } = facts;
@@ -118,8 +121,8 @@ export function firstStage(config: FenceConfig, facts: StartFacts): FirstStage {
     return { stage, wanted, origin, starting, manualStep, isStoredStateCurrent: stored !== undefined };
   };
 
-  // The `stage` setting applies again after a restart, but not when a fence is replaced within the process and the
-  // setting is unchanged. Otherwise the replacement would undo a manual stage change.
+  // After a process restart, the `stage` setting applies again. When a fence is replaced within a running process, the
+  // setting applies only if it has changed. Otherwise, replacing the fence would undo a manual stage change.
   const isNewlyConfigured = replaced === undefined || predecessor?.configured !== config.stage;
   if (config.stage !== undefined && isNewlyConfigured && peerStages === undefined)
     return startAt(config.stage, 'config');
@@ -149,10 +152,10 @@ function storedState({ name, label }: FenceConfig, { stateFile, pod }: StartFact
   const stored = { stage, origin: 'state_file', manualStep: stateFile.manualStepOf(name, label) } as const;
   if (pod === undefined) return stored;
   if (!pod.foundRunning || pod.ranWithoutRules) return undefined;
-  // Earlier Ringfence releases do not fence extra gossip ports. If such a release ran on this node in the meantime, the
-  // ring on the extra port had no fences. Two signs suggest that this happened. One is that this gateway has guarded
-  // the pod without this fence. The other is that the state file lacks the pod's UID, because earlier releases drop the
-  // UID when they rewrite the file.
+  // Earlier Ringfence releases do not fence a pod's additional gossip ports. If such a release has run on this node
+  // since the stage was stored, the ring on the additional port had no fences during that time. There are two signs of
+  // this. The first is that this gateway has already run fences for the pod, but not this fence. The second is that the
+  // state file lacks the pod's UID, which earlier releases drop when they rewrite the file.
   const mayHaveBeenSuspended = pod.isExtraPort && (pod.wasGuarded || stateFile.ringOf(name, label).podUid !== pod.uid);
   // A stored stage above `observe` may date from before a rollback. Ignore it if nothing shows that the ring has
   // advanced, or if the ring may have run without fences.
@@ -175,9 +178,8 @@ export function areFarApart(stages: readonly Stage[]): boolean {
 
 function defaultStage({ birthStage, floor }: FenceConfig, { pod, reached, peerStages }: StartFacts): Stage {
   const annotated = pod?.annotatedStage;
-  // If another program has used the gossip port, the gateway must test the pod's nftables rules again, and that test
-  // runs only at the lowest stage. So the stage that the GossipRing has reached is ignored until the peers' fences have
-  // been queried.
+  // If another program has used the gossip port, the gateway must test the pod's nftables rules again. That test runs
+  // only at the lowest stage. So ignore the GossipRing's stage (`reached`) until the peers' fences have been queried.
   if (pod?.wasPortTaken) return (peerStages && reached) ?? annotated ?? floor;
   return reached ?? annotated ?? (pod?.isRingNew ? birthStage : undefined) ?? floor;
 }

@@ -1,10 +1,10 @@
 /**
  * Records the last manual stage change (a `ringfence stage` command), and defines the order of these records. No I/O.
  *
- * Each fence has one record. A `--fleet` command gets a higher sequence number than every command that is known to
- * precede it. Gateways forward the records of `--fleet` commands to each other (modes/leader/fleet-steps.ts). A command
- * without `--fleet` reuses the sequence number of the last `--fleet` command that the receiving process knows of, and
- * counts as later than that `--fleet` command.
+ * Each fence has one record. A `--fleet` command gets a higher sequence number than every earlier command that its
+ * issuer knows about. Gateways forward the records of `--fleet` commands to each other (modes/leader/fleet-steps.ts). A
+ * command without `--fleet` gets no new number. The process that receives it reuses the number of the last `--fleet`
+ * command that it knows about. Of these two commands, the one without `--fleet` counts as later.
  *
  * If the order of two commands is unclear, the command that lowers the stage wins. If both lower it, the command with
  * the lower stage wins.
@@ -23,9 +23,9 @@ export interface StepOrder {
   /** The command's position in the sequence of the ring's `--fleet` commands. */
   readonly sequence: number;
   /**
-   * When the command was issued, in milliseconds since the epoch. It is never earlier than the time of any command that
-   * the issuer knew of. So if a command has a higher `sequence` than another but an earlier time, its issuer did not
-   * know of the other command. Earlier Ringfence releases have no `sequence`, and order commands by this field alone.
+   * When the command was issued, in milliseconds since the epoch. The issuer never picks a time before that of a
+   * command that it knows about. So if command B has a higher `sequence` than command A but an earlier time, B's issuer
+   * did not know about A. Earlier Ringfence releases have no `sequence`, and order commands by this field alone.
    */
   readonly atMs: number;
 }
@@ -36,14 +36,14 @@ export interface FleetStep extends StepOrder {
   readonly stage: Stage;
 }
 
-/** The last command, as one fence applied it. */
+/** The last `ringfence stage` command that one fence applied. */
 export interface ManualStep extends FleetStep {
   readonly isFleet: boolean;
-  /** The fence's stage before the command. */
+  /** The stage that the fence had before it applied the command. */
   readonly from: Stage;
   /**
-   * The fence's configured target stage at the time when the fence applied the command. The command overrides that
-   * target stage only until the configuration specifies a different one.
+   * The stage that the fence was configured to reach when it applied the command. The command overrides the
+   * configuration only until the configured stage changes.
    */
   readonly goal?: Stage | undefined;
 }
@@ -58,8 +58,8 @@ export function highestOrder(orders: readonly (StepOrder | undefined)[]): StepOr
 }
 
 /**
- * Returns the sequence number and timestamp for a new `--fleet` command. Both are at least those of `proposed`, and
- * higher than those of `last`.
+ * Returns the sequence number and timestamp for a new `--fleet` command. Each value is higher than the one in `last`,
+ * and no lower than the one in `proposed`.
  */
 export function orderAfter(last: StepOrder, proposed: Partial<StepOrder> = {}): StepOrder {
   const above = (known: number, wanted = 0) => Math.min(Math.max(known + 1, wanted), Number.MAX_SAFE_INTEGER);
@@ -67,8 +67,8 @@ export function orderAfter(last: StepOrder, proposed: Partial<StepOrder> = {}): 
 }
 
 /**
- * Whether `later` was issued with knowledge of `earlier`. If this is false in both directions, the order of the two
- * commands is unknown.
+ * Whether the issuer of the command `later` already knew about the command `earlier`. If neither issuer knew about the
+ * other command, the order of the two commands is unknown.
  */
 export function isAfter(later: StepOrder | ManualStep, earlier: StepOrder): boolean {
   const isLocal = 'isFleet' in later && !later.isFleet;
@@ -77,18 +77,18 @@ export function isAfter(later: StepOrder | ManualStep, earlier: StepOrder): bool
 }
 
 /**
- * Whether a `--fleet` command for `stage` must be refused. That is the case if `last` lowered the ring below `stage`,
- * and the new command was issued without knowledge of `last`. Commands from earlier Ringfence releases have no sequence
- * number and cannot show such knowledge, so they are never refused.
+ * Whether a new `--fleet` command for `stage` must be refused. It must be refused if `last` lowered the ring below
+ * `stage`, and the issuer of the new command did not know about `last`. Commands from earlier Ringfence releases have
+ * no sequence number to show what their issuer knew, so they are never refused.
  */
 export function isSuperseded(stage: Stage, order: StepOrder, last: FleetStep | undefined): boolean {
   return order.sequence > 0 && last?.kind === 'down' && isBelow(last.stage, stage) && !isAfter(order, last);
 }
 
 /**
- * Returns the `--fleet` command that is in effect. If several commands are concurrent, a step down wins over other
- * kinds, and a lower stage breaks any tie. The result carries the highest sequence number and time of all the commands,
- * so that it also wins on every gateway that receives it.
+ * Returns the `--fleet` command that is in effect. If several commands are concurrent, a command that lowers the stage
+ * wins. If there is still a tie, the command with the lower stage wins. The result carries the highest sequence number
+ * and time of all the commands, so that it also wins on every gateway that receives it.
  */
 export function lastFleetStep(steps: readonly (FleetStep | undefined)[]): FleetStep | undefined {
   const known = steps.filter((step) => step !== undefined);
@@ -105,7 +105,7 @@ interface StageTransition {
 }
 
 export interface Command extends StageTransition {
-  /** Whether `to` is the lowest stage that the fence can have. */
+  /** Whether `to` is the lowest stage that this fence supports. */
   readonly isLowest: boolean;
   readonly isFleet: boolean;
   readonly order: StepOrder;
@@ -114,9 +114,9 @@ export interface Command extends StageTransition {
 
 /**
  * Returns a fence's new record of its last manual stage change, after the fence has applied a `ringfence stage`
- * command. `own` is the previous record. A command for the stage that the fence already has is recorded only if it is
- * forced. It then renews an existing step down. At the lowest stage it is recorded as a new step down, which keeps the
- * fence from advancing.
+ * command. `own` is the previous record. If the fence is already at the requested stage, only a forced command is
+ * recorded. Such a command renews an existing `down` record. If the fence is at its lowest stage, the command creates a
+ * new `down` record, which keeps the fence from advancing.
  */
 export function afterCommand(own: ManualStep | undefined, command: Command): ManualStep | undefined {
   const { from, to, isLowest, isFleet, order, goal } = command;
@@ -127,16 +127,16 @@ export function afterCommand(own: ManualStep | undefined, command: Command): Man
 }
 
 /**
- * A fence's configuration or its peers can cancel a manual step down. This returns the fence's record after such a
- * cancellation, which affects no other fence.
+ * After a user has lowered a fence's stage, the fence's configuration or its peers can cancel that command. This
+ * function returns the fence's record after such a cancellation. Other fences are not affected.
  */
 export function endedLocally(stage: Stage, { sequence, atMs }: StepOrder): ManualStep {
   return { kind: 'ended', stage, sequence, atMs, isFleet: false, from: stage };
 }
 
 /**
- * Returns a fence's record after a stage change that no `ringfence stage` command caused. A manual step down stays in
- * effect unless the fence has advanced past the recorded stage.
+ * Returns a fence's record after a stage change that no `ringfence stage` command caused. If a user had lowered the
+ * stage, that command stays in effect unless the fence has advanced past the recorded stage.
  */
 export function afterOtherChange(own: ManualStep | undefined, { from, to }: StageTransition): ManualStep | undefined {
   if (own === undefined || from === to) return own;
@@ -146,10 +146,10 @@ export function afterOtherChange(own: ManualStep | undefined, { from, to }: Stag
 
 /**
  * Returns a fence's new record of its last manual stage change, after the fence learns of the `--fleet` command `step`.
- * `own` is the previous record. The fence is at `stage`, and does not need to change stage for that command. A step up
- * is never replayed: it only cancels an earlier `--fleet` step down. If `own` comes from a command without `--fleet`,
- * it may be more recent than `step`. It is therefore kept, unless `step` is a step down. If both are steps down, the
- * one with the lower stage wins.
+ * The fence is at `stage`, and the command does not require it to change stage. `own` is the previous record. A command
+ * that raised the stage is never replayed. It only cancels an earlier `--fleet` command that lowered the stage. If
+ * `own` comes from a command without `--fleet`, it may be more recent than `step`. So `own` is kept, unless `step`
+ * lowered the stage. If both commands lowered the stage, the one with the lower stage wins.
  */
 export function afterFleetStep(own: ManualStep | undefined, step: FleetStep, stage: Stage): ManualStep {
   const isLocalCommand = own !== undefined && !own.isFleet && own.kind !== 'ended';

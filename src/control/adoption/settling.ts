@@ -1,15 +1,15 @@
 /**
- * Measures how long a stage change has stayed safe. A fence in `auto` mode uses this, and so does the leader among the
- * gateways. No I/O.
+ * Measures how long a planned stage change has stayed safe. The leader uses this, and so does a fence that advances its
+ * stage automatically (`auto`). No I/O.
  */
 import type { Stage } from '../../core/policy/stage.ts';
 
-/** If two checks are further apart than this, it is unknown whether the step stayed safe in between. */
+/** If two checks are further apart than this, it is unknown whether the stage change stayed safe in between. */
 export const CHECK_GAP_MAX_MS = 10_000;
 
 export interface Settling {
   readonly to: Stage;
-  /** How long the step has been observed to be safe. */
+  /** How long the checks have found it safe to change to the stage `to`. */
   readonly safeMs: number;
   readonly checkedMs: number;
   /** If the next check comes more than this long after the last one, `safeMs` restarts at 0. */
@@ -17,10 +17,12 @@ export interface Settling {
 }
 
 /**
- * Records a check that found the step safe. `before` is the result of the previous check, if that check also found a
- * step safe. A long gap between checks resets the safe time, because the step may have been unsafe in between. But on a
- * busy machine every gap may be long, and the safe time would never grow. So each reset raises the tolerated gap to
- * twice the gap that caused it. A single gap adds at most CHECK_GAP_MAX_MS to the safe time.
+ * Records that a check found it safe to change to the stage `to`. `before` is what this function returned for the
+ * previous check, or undefined if that check found no safe change.
+ *
+ * A long gap between checks resets `safeMs`, because the change may have been unsafe in between. But on a busy machine
+ * every gap may be long, and `safeMs` would never grow. So each reset raises `gapMaxMs` to twice the gap that caused
+ * the reset. A single gap adds at most CHECK_GAP_MAX_MS to `safeMs`.
  */
 export function recordSafeCheck(before: Settling | undefined, to: Stage, nowMs: number): Settling {
   if (before?.to !== to) return { to, safeMs: 0, checkedMs: nowMs, gapMaxMs: CHECK_GAP_MAX_MS };

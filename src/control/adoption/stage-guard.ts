@@ -27,8 +27,8 @@ export interface StageRequest {
   /** Whether to change the stage even if the change skips a stage or is not known to be safe. */
   readonly force: boolean;
   /**
-   * Where the request comes from. `ring` means the leader among the gateways. The leader has already checked the step
-   * for the whole ring, so the fence does not check it again.
+   * Where the request comes from. `ring` means the gateway that is the leader. The leader has already checked the stage
+   * change for the whole ring, so the fence does not check it again.
    */
   readonly origin: Extract<StageOrigin, 'config' | 'api' | 'auto' | 'ring'>;
   /** The requester, for the log. */
@@ -36,24 +36,27 @@ export interface StageRequest {
   /** Whether the caller has just awaited `refresh`, so that the other fences need not be queried again. */
   readonly isRefreshed?: boolean;
   /**
-   * A `--fleet` command changes the stage of every fence in the ring. This is its position in the sequence of the
-   * ring's stage commands. Undefined for any other request.
+   * Set only for a request from `ringfence stage --fleet`, which changes the stage of every fence in the ring. The
+   * value gives that command's position in the sequence of the ring's stage commands.
    */
   readonly fleet?: StepOrder | undefined;
 }
 
 export type StageAnswer =
-  /** The stage is in effect in every thread. `step` shows which members a forced change cuts off. */
+  /**
+   * The change succeeded, and all of the fence's threads now use the new stage. If the change was forced, `step` shows
+   * which members it cuts off.
+   */
   | { readonly ok: true; readonly from: Stage; readonly to: Stage; readonly step: Step | undefined }
   /**
-   * The request was refused. `why` gives the reason in one line. If objections to the step caused the refusal, `step`
-   * contains them. `final` means that forcing does not help.
+   * The request was refused. `why` gives the reason in one line. If the change is unsafe or not known to be safe,
+   * `step` lists the obstacles. `final` means that forcing does not help.
    */
   | {
       readonly ok: false;
       readonly from: Stage;
       readonly why: string;
-      /** `starting`: the fence does not know its stage yet, and will take that of its peers. */
+      /** Set if the fence does not know its stage yet. The fence will adopt the stage of its peers' fences. */
       readonly code?: 'starting';
       readonly step: Step | undefined;
       readonly final: boolean;
@@ -63,21 +66,33 @@ export interface StageMachine {
   stage(): Stage;
   origin(): StageOrigin;
   sinceMs(): number;
-  /** Whether the stage is still unknown, because the first peers' fences are being queried. */
+  /**
+   * Whether the fence does not know its stage yet. It is still asking the fences of the app's first peers for their
+   * stages.
+   */
   starting(): boolean;
   auto(): boolean;
   /** The record of the last `ringfence stage` command. */
   manualStep(): ManualStep | undefined;
-  /** Whether the fence is pinned at its stage by a manual step down. Only another command can advance it then. */
+  /**
+   * Whether a user's command lowered the fence to its current stage. The fence then stays there until another command
+   * advances it.
+   */
   isManuallyLowered(): boolean;
-  /** Whether a command advanced the fence to its current stage, and the target stage has not changed since. */
+  /**
+   * Whether a user's command advanced the fence to its current stage. This becomes false once the stage that the ring
+   * is meant to reach changes.
+   */
   isManuallyRaised(): boolean;
   /**
-   * Applies the ring's last `--fleet` command, unless a later command was issued at this fence. Does nothing during
-   * another stage change.
+   * Applies the ring's last `ringfence stage --fleet` command, unless this fence has received a later stage command.
+   * Does nothing while another stage change is in progress.
    */
   applyFleetStep(step: FleetStep): Promise<void>;
-  /** Returns what auto is waiting for, in one escaped line. Undefined while auto is off, and at the highest stage. */
+  /**
+   * Returns what `stage: auto` is waiting for before it advances the fence. The text is one line, with special
+   * characters escaped. Undefined if `auto` is off or the fence is at the highest stage.
+   */
   waitsFor(): string | undefined;
   /** Queries the other members' fences again, if the request depends on their responses. Has a timeout. */
   refresh(wanted: StageRequest): Promise<void>;
@@ -96,7 +111,7 @@ export interface StageBounds {
 }
 
 interface StageRefusal {
-  /** One escaped line. */
+  /** The reason for the refusal, on one line and with special characters escaped. */
   readonly why: string;
   /** Whether the request would be refused even if forced. */
   readonly final: boolean;
@@ -109,7 +124,7 @@ interface StageRefusal {
 export const STARTING_WHY =
   'the stage is not known yet: once the app gossips, the fences of the first peers are asked; force sets it now';
 
-/** The maximum number of objections that one line lists. The rest are only counted. */
+/** The maximum number of obstacles to a stage change that one line lists. The rest are only counted. */
 const OBJECTIONS_SHOWN_MAX = 3;
 
 export function stageAbove(stage: Stage): Stage | undefined {
@@ -152,8 +167,8 @@ export function refusalOf(
   if (force || origin === 'ring') return undefined;
   const steps = STAGE_INDEX[to] - STAGE_INDEX[from];
   if (Math.abs(steps) > 1) {
-    // The hint depends on the requester. A configuration cannot force a step, so it is advised to use `stage: auto`
-    // instead. That helps only for a step up, because auto only advances.
+    // The hint depends on where the request comes from. The configuration file cannot force a stage change, so in that
+    // case suggest `stage: auto` instead. Suggest it only for a change to a higher stage, because `auto` only advances.
     const otherWay = origin !== 'config' ? ', or force it' : steps > 0 ? ', or set stage: auto' : '';
     const why = `${to} is ${Math.abs(steps)} stages from ${from}, and fences must stay within one stage of each other: change one stage at a time${otherWay}${asLine('; ', step)}`;
     return { why, final: false };
@@ -168,11 +183,13 @@ export function verdictText({ readiness, waitMs }: Step): string {
 }
 
 /**
- * Returns why auto must not take the safe step to `to`, and what the user can do instead. Returns undefined if auto may
- * take it. `command` is the command that changes the stage of the whole ring at once. In a merged ring, no fence may be
- * the first to advance by itself. Once a fence blocks the foreign members, they report its app as failed, and the
- * fences that are still at a lower stage let those reports into our ring. If another fence is already at `to`, that has
- * already begun, and waiting would only prolong it.
+ * Returns why `auto` must not advance the fence to `to` even though the change is safe, and what the user can do
+ * instead. Returns undefined if `auto` may advance. `command` is the command that changes the stage of the whole ring
+ * at once.
+ *
+ * In a merged ring, no fence may advance ahead of the others. Once a fence blocks the foreign members, they report its
+ * app as failed. The fences that are still at a lower stage then let those reports into our ring. But if another fence
+ * is already at `to`, the false reports have already begun, and waiting would only prolong them.
  */
 export function whyManualStepNeeded(
   to: Stage,
@@ -190,14 +207,17 @@ export function whyManualStepNeeded(
   return ours.length > 0 ? `the ring has merged, so its fences must advance together: run ${command}` : undefined;
 }
 
-/** Returns the addresses of the alive foreign members. A step cuts them off without raising an objection. */
+/**
+ * Returns the addresses of the alive foreign members. A stage change may block these members and still count as safe.
+ */
 export function foreignAddressesIn(evidence: Situation['evidence']): readonly string[] {
   return evidence.filter((row) => isAliveOrSuspect(row) && isForeignMember(row)).map(({ address }) => address);
 }
 
 /**
- * Whether the step would separate two Helm releases without a user's decision. Someone may have joined the releases on
- * purpose, for example to migrate between charts. So neither `auto` nor the leader separates them automatically.
+ * Whether a change to stage `to` would stop two Helm releases from gossiping with each other, although no user has
+ * asked for that. Someone may have put both releases into one ring on purpose, for example to migrate between charts.
+ * So neither `auto` nor the leader separates them automatically.
  */
 export function wouldSeparateReleases(
   to: Stage | undefined,
@@ -214,7 +234,7 @@ function asLine(joint: string, step: Step): string {
   return line === '' ? '' : `${joint}${line}`;
 }
 
-/** Formats the objections to a step as one escaped line. Empty if there are none. */
+/** Lists the obstacles to a stage change on one line, with special characters escaped. Empty if there are none. */
 export function describeStep({ against, againstTotal }: Step): string {
   if (againstTotal === 0) return '';
   const shown = against.slice(0, OBJECTIONS_SHOWN_MAX).map(objectionText);

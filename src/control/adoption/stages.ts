@@ -40,7 +40,9 @@ export interface StageChange {
   readonly force: boolean;
   /** The requester, for the log. */
   readonly by: string;
-  /** The evaluation of the step before it was taken. Undefined for the change that sets the first stage at startup. */
+  /**
+   * The result of the safety check that preceded this change. Undefined when the fence sets its first stage at startup.
+   */
   readonly step: Step | undefined;
 }
 
@@ -52,9 +54,12 @@ export interface StageMachineOptions {
    */
   readonly starting: boolean;
   readonly auto: boolean;
-  /** Returns the configured target stage. It is a function because a reload can change it. */
+  /** Returns the configured target stage. This is a function because a configuration reload can change the target. */
   goal?(): Stage | undefined;
-  /** How long a step must stay safe before auto takes it. This depends on what is known about the ring. */
+  /**
+   * How long the next stage must look safe before `auto` advances to it. The time depends on what the fence knows about
+   * the ring.
+   */
   settleMs(): number;
   /**
    * Returns a number from 0 to 1. It adds jitter, so that fences that become ready together do not step at the same
@@ -64,24 +69,27 @@ export interface StageMachineOptions {
   /** Returns the settings that limit the possible stages. It is a function because a reload can change them. */
   bounds(): StageBounds;
   step(stage: Stage): Step;
-  /** Whether the step looks safe only because of stale responses. Defaults to false. */
+  /** Whether the stage change looks safe only because of outdated responses to probes. Defaults to false. */
   needsFreshAnswers?(step: Step): boolean;
   /**
    * Whether the app is known to be a single-member ring, which has no peers to take a stage from. Defaults to false.
    */
   isSingleMember?(): boolean;
   /**
-   * Whether the app has never opened its gossip port. The fence then follows its ring, and auto takes no steps.
-   * Defaults to false.
+   * Whether the app has never opened its gossip port. If so, the fence copies its ring's stage, and `auto` does not
+   * advance the fence. Defaults to false.
    */
   isUnused?(): boolean;
-  /** Whether the leader takes the automatic steps for this fence. Defaults to false. */
+  /** Whether the leader decides when this fence advances automatically. Defaults to false. */
   hasLeader?(): boolean;
-  /** Returns why auto must leave a safe step to the user. By default there is no such reason. */
+  /**
+   * Returns why a user must make this stage change, although it is safe and `auto` is on. By default there is no such
+   * reason.
+   */
   whyManualStepNeeded?(to: Stage): string | undefined;
   /**
-   * Queries the other members and their fences again. Their cached responses may be stale, and one of them may just
-   * have stepped in the opposite direction. Has a timeout.
+   * Queries the other members and their fences again, with a timeout. The cached responses may be stale. For example,
+   * another fence may just have lowered its stage while this fence is about to advance.
    */
   refresh(): Promise<void>;
   /** Resolves once every thread uses `stage`. */
@@ -89,12 +97,13 @@ export interface StageMachineOptions {
   /** Called after a change has taken effect. */
   onChange(change: StageChange): void;
   /**
-   * Returns the position, in the ring's sequence of `ringfence stage` commands, of the last command that this process
+   * The `ringfence stage` commands for a ring are ordered. Returns the position of the last command that this process
    * knows of.
    */
   lastOrder?(): StepOrder;
   /**
-   * Stores the stage and the manual step for the fence's next start. Resolves once the write has succeeded or failed.
+   * Stores the stage and the user's last stage change, for the fence's next start. Resolves once the write has
+   * succeeded or failed.
    */
   persist(stage: Stage, manualStep: ManualStep | undefined): Promise<void>;
   /**
@@ -106,19 +115,20 @@ export interface StageMachineOptions {
 
 export interface OwnedStageMachine extends StageMachine {
   /**
-   * Sets the first stage and ends the startup phase. If the peers' fences respond late, the caller may call this again
-   * with their stage. That call has an effect only if the current stage was chosen without them: it is still the
-   * default, or auto reached it while the app seemed to have no peers (`advancedAsSingleMember`).
+   * Sets the first stage and ends the startup phase. If the peers' fences respond late, the caller may call `begin`
+   * again with the peers' stage. The second call has an effect in only two cases:
+   * - The fence is still at the default stage.
+   * - `auto` advanced the fence while the app seemed to have no peers (`advancedAsSingleMember`).
    */
   begin(stage: Stage, origin: 'peers' | 'default', by: string): Promise<void>;
   /**
-   * Moves the fence to its ring's stage without any safety check. It is for a fence whose app does not use the gossip
-   * port. If the ring has advanced, this also cancels an earlier manual step down.
+   * Moves the fence to its ring's stage without any safety check. Use this when the app has not opened its gossip port.
+   * If a user lowered the stage earlier and the ring has now advanced, the user's change no longer applies.
    */
   follow(stage: Stage, by: string): Promise<void>;
   /**
-   * Whether both of these hold: `auto` has advanced the fence since startup because its app was the ring's only member,
-   * and no peer's fence has reported a stage since then.
+   * Whether the fence chose its stage without its peers. This is true if `auto` has advanced the fence since startup
+   * because the app was the ring's only member. It becomes false when a peer's fence reports a stage.
    */
   advancedAsSingleMember(): boolean;
   /** Turns auto on or off. Turning it on cancels a manual step down, unless `keepsManualStepDown` is set. */
@@ -152,7 +162,7 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
       goal: options.goal?.(),
     });
   };
-  /** The highest stage that a manual step down allows. */
+  /** If a user has lowered the stage, returns the highest stage that is still allowed. */
   const limit = () => (manualStep?.kind === 'down' ? nearestPossible(manualStep.stage, options.bounds()) : undefined);
   const exceedsLimit = (to: Stage) => isBelow(limit() ?? to, to);
   const isManuallyLowered = () => manualStep?.kind === 'down' && !isBelow(stage, limit() ?? stage);
@@ -230,13 +240,13 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
     }
     if (refused !== undefined) return refused;
     if (wanted.origin === 'api') recordCommand(wanted);
-    // Raising the stage by configuration cancels a manual step down. This fence has none, but a `--fleet` step down may
-    // not have reached it yet. Record the cancellation now, so that such a command does not lower the fence when it
-    // arrives.
+    // When the configuration raises the stage, it overrides any earlier command that lowered the stage. This fence has
+    // received no such command, but a `--fleet` command may still be on its way. Record the override now, so that the
+    // late command does not lower this fence's stage.
     else if (wanted.origin === 'config' && isBelow(from, to) && limit() === undefined)
       manualStep = endedLocally(to, lastOrder());
     await enter({ from, to, origin: wanted.origin, force: wanted.force, by: wanted.by, step });
-    // The caller may stop the process as soon as it has the response, so the stage is stored first.
+    // The caller may stop the process as soon as this request returns, so store the stage first.
     await persist();
     return { ok: true, from, to, step };
   };

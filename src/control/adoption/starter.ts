@@ -12,8 +12,8 @@ import { areFarApart, type FirstStage } from './first-stage.ts';
 export const QUERIED_MAX = 8;
 
 /**
- * How many of those addresses may come from DNS alone. The rest are reserved for the peers that the app dials, which
- * become known later.
+ * Of the QUERIED_MAX addresses to query, at most this many may be known only from DNS. The rest are reserved for the
+ * peers that the app dials, because the fence learns of those peers later.
  */
 export const QUERIED_FROM_DNS_MAX = 6;
 
@@ -47,8 +47,8 @@ interface StarterOptions {
   /** Whether `address` is allowed and not our own. */
   mayQuery(address: string): boolean;
   /**
-   * Resolves to the stages that the fences at `addresses` report, excluding fences that are starting themselves.
-   * `onAnswer` receives them as they arrive. Never rejects.
+   * Queries the fences at `addresses`, and resolves to their stages. Ignores any fence that is still starting up.
+   * `onAnswer` receives the stages as they arrive. Never rejects.
    */
   queryStages(addresses: readonly string[], onAnswer?: (stages: readonly Stage[]) => void): Promise<readonly Stage[]>;
   /**
@@ -60,9 +60,9 @@ interface StarterOptions {
 
 export interface Starter {
   /**
-   * Records that the fence is buffering a frame for the peer at `address`. `reached` is true if the contact with that
-   * peer is certainly real, and false if a single forged datagram could have caused it. The timeout for deciding the
-   * stage starts with the first frame that has `reached` set or belongs to an allowed address.
+   * Records that the fence is buffering a frame for the peer at `address`. `reached` is false if a single forged
+   * datagram could have caused the frame, and true if the peer is certainly real. The first frame for a real peer or an
+   * allowed address starts the timeout for deciding the stage.
    */
   noteWaitingFrame(peer: { readonly address: string; readonly reached: boolean }): void;
   /**
@@ -71,7 +71,8 @@ export interface Starter {
    */
   querySources(): void;
   /**
-   * Resolves once the stage is in effect or the starter has stopped. Resolves immediately while no frame is waiting.
+   * Resolves once the fence's first stage is in effect, or once `stop` is called. Resolves immediately if no frame is
+   * waiting.
    */
   ended(): Promise<void>;
   /** Stops querying, and ignores the responses that are still in flight. */
@@ -139,9 +140,9 @@ export function createStarter(options: StarterOptions): Starter {
   };
   return {
     noteWaitingFrame({ address, reached }) {
-      // Ignore a datagram from an address that is not allowed. It could be forged, and could arrive before the app is
-      // running. If it started the timeout for deciding the stage, that timeout could expire before the app dials its
-      // real peers.
+      // Ignore a datagram from an address that is not allowed, because it could be forged. A forged datagram could
+      // start the timeout for deciding the stage before the app is running. The timeout could then expire before the
+      // app dials its real peers.
       if (over || (!reached && !options.mayQuery(address))) return;
       cancel ??= clock.after(options.waitMs * DECIDE_AT_FRACTION, decide);
       if (!reached && unverifiedSenders.size < QUERIED_MAX) unverifiedSenders.add(address);

@@ -2,8 +2,8 @@
  * The state file stores each fence's stage and ring data for the next start of the process. A failure to read or write
  * it is reported, but is not fatal.
  *
- * The file is written on a stage change, within 10 s of a membership change, every tenth of `memory.window`, and at
- * shutdown.
+ * The file is written on a stage change, within 10 s of a membership change, and at shutdown. It is also written
+ * periodically, ten times per `memory.window`.
  */
 
 import { randomUUID } from 'node:crypto';
@@ -44,11 +44,11 @@ export interface StateFile {
   /** Returns the cluster label that the state file contained for this fence at startup. */
   labelOf(fence: string): Uint8Array | undefined;
   /**
-   * Returns the last stored stage of a fence that was in the file at startup. Undefined for any other fence, or if the
-   * label differs.
+   * Returns the fence's last stored stage. Undefined if the fence was not in the file at startup, or if its stored
+   * cluster label differs from `label`.
    */
   stageOf(fence: string, label: Uint8Array): Stage | undefined;
-  /** Returns the manual stage change that was stored with the result of `stageOf`. */
+  /** Returns the manual stage change that was stored together with the fence's stage. */
   manualStepOf(fence: string, label: Uint8Array): ManualStep | undefined;
   /**
    * Returns the ring data that the state file contained for this fence at startup, however old the data is. Its times
@@ -69,7 +69,7 @@ export interface StateFile {
   discard(): Promise<void>;
   /** Returns the current problem with the file, in one line. */
   problem(): string | undefined;
-  /** Stops retrying. Resolves once nothing is being written. */
+  /** Stops retrying failed writes. Resolves once no write is in progress. */
   stop(): Promise<void>;
 }
 
@@ -270,12 +270,13 @@ function whyNotWritten(error: unknown): string {
 }
 
 /**
- * The file is JSON, and its times are in milliseconds since the epoch. Version 1 has no `ring`. `manualStep`,
- * `heldFrom`, `app`, `appPort`, `podUid` and `joins` are optional, and releases that do not know them ignore them.
+ * The file is JSON, and its times are in milliseconds since the epoch. Version 1 has no `ring` field. These fields are
+ * optional: `manualStep`, `heldFrom`, `app`, `appPort`, `podUid` and `joins`. Older releases ignore the fields that
+ * they do not know.
  *
- * A release that ignores `app` would cut off an app whose label was learned. For such an app, `stage` is therefore
- * `observe`, and the real stage is in `app`. `heldFrom` duplicates a manual step down for releases that do not know
- * `manualStep`.
+ * If a fence has learned its app's cluster label, an older release that ignores `app` would cut that app off. To
+ * prevent this, `stage` is stored as `observe`, and the real stage is stored in `app`. When a user has lowered the
+ * stage, `heldFrom` records that change for releases that do not know `manualStep`.
  *
  *   {version: 2, fences: {NAME: {
  *     stage, manualStep: {kind, stage, sequence, atMs, isFleet, from, goal}, heldFrom, label (hex), at,
@@ -286,7 +287,7 @@ function whyNotWritten(error: unknown): string {
  */
 const VERSION = 2;
 
-/** Enough for 80 fences with the longest names and labels, and their rings. */
+/** Enough for 80 fences with the longest possible names and labels, plus their ring data. */
 export const STATE_FILE_MAX_BYTES = 4 * 1024 * 1024;
 
 /**
@@ -409,7 +410,10 @@ function readApp(value: unknown): { readonly app: LearnedLabel; readonly stage: 
   );
 }
 
-/** Formats the ring data within `maxBytes`. Joins take priority, then the most recent addresses. */
+/**
+ * Formats the ring data so that it fits in `maxBytes`. Joins are added first. The remaining space is filled with
+ * addresses, most recent first.
+ */
 function formatRing({ transport, appPort, podUid, joins, addresses }: RingMemory, maxBytes: number): object {
   let left = maxBytes;
   const fits = (row: object): boolean => {
@@ -434,9 +438,9 @@ function readEntry(value: unknown): (Omit<Entry, 'ring' | 'manualStep'> & { read
 }
 
 /**
- * Reads an entry's `manualStep`. If that field is missing or incomplete, falls back to `heldFrom`, in which earlier
- * releases store the stage before a manual step down. `heldFrom` has no sequence number, so it is read as a command
- * without `--fleet` that precedes all others.
+ * Reads an entry's `manualStep`. If that field is missing or incomplete, reads `heldFrom` instead. Earlier releases use
+ * `heldFrom` to store the stage from which a user lowered the fence. It has no sequence number, so it is treated as the
+ * oldest command, and as one that was given without `--fleet`.
  */
 function readManualStep(entry: Record<string, unknown>, entryStage: Stage): ManualStep | undefined {
   const stageIn = (value: unknown) => STAGES.find((name) => name === value);

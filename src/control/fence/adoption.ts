@@ -46,8 +46,8 @@ export interface FenceAdoption {
   readonly loneApp: IsolationWatch;
   readonly unusedPort: UnusedPort;
   /**
-   * Identifies an unknown peer while the data path buffers its frames. When done, calls `answered` on the data path,
-   * which releases those frames.
+   * Identifies an unknown peer. Meanwhile the data path (the code that forwards frames) buffers the peer's frames. When
+   * the lookup is done, this calls the data path's `answered` method to release them.
    */
   lookUpPeer(peer: UnclearPeer): void;
   /**
@@ -55,11 +55,11 @@ export interface FenceAdoption {
    * foreign members by pinging them and querying their fences. Resolves once all have responded or timed out.
    */
   watchPeers(): Promise<void>;
-  /** Queries the fences of a few listed peers for their stages. Has a timeout and never rejects. */
+  /** Asks the fences of a few peers that DNS lists for their stages. Has a timeout and never rejects. */
   peerStages(): Promise<readonly Stage[]>;
   /** Queries the other members' fences again (`Fleet.recheck`), and updates the evidence with their responses. */
   recheckFences(): Promise<boolean>;
-  /** Returns the listed addresses that have no alive member. */
+  /** Returns the addresses that DNS lists, but at which gossip has no alive member. */
   missing(): readonly MissingMember[];
   start(): void;
   stop(): void;
@@ -76,7 +76,8 @@ const ORIGIN_TEXT: Readonly<Record<StageOrigin, string>> = {
 };
 
 /**
- * Collects the facts for `firstStage` and calls it. `peerStages` is set once the first peers' fences have been queried.
+ * Collects the facts for `firstStage` and calls it. `peerStages` holds the stages of the peers' fences, and is
+ * undefined until they have been queried.
  */
 export function firstStageOf(
   { incoming: config, ring, env }: Pick<FenceParts, 'incoming' | 'ring' | 'env'>,
@@ -172,8 +173,8 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
   const logPeerChanges = createPeerChangeLogger(fence, evidence);
   const starter = fence.firstStage.starting ? startFromPeers(fence, machine, admission, probes.fleet, own) : undefined;
   /**
-   * The number of pending lookups for each address. `answered` releases all buffered frames of an address, so the fence
-   * calls it only when the last lookup for that address has finished.
+   * The number of pending lookups for each address. The fence buffers an address's frames during a lookup, and calling
+   * `answered` releases all of them. So the fence waits for the address's last lookup before it makes that call.
    */
   const pendingLookups = new Map<string, number>();
   return {
@@ -216,9 +217,9 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
       void ready.poll(mayAdvanceAlone || loneApp.isQuiet());
       loneApp.tick();
       if (machine.advancedAsSingleMember()) {
-        // Auto advanced this fence because the app seemed to have no peers. But the app may only have been slow to
-        // join, and its ring may be at another stage. So once the app dials any peers, query their fences for the
-        // ring's stage.
+        // This fence advanced its stage automatically, because the app seemed to have no peers. But the app may only
+        // have been slow to join, and its ring may be at another stage. So once the app dials any peers, ask their
+        // fences for the ring's stage.
         const dialled = context.peers
           .records(clock.now())
           .filter(({ lastSentMs, address }) => lastSentMs > 0 && !own.has(address));
@@ -251,7 +252,8 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
 
 /**
  * Returns the addresses from which no DSCP marks arrive, or undefined if that is unknown. The app's own addresses are
- * left out: members there are reached over loopback, where neither DSCP marks nor the kernel fallback apply.
+ * left out, because members at those addresses are reached over loopback. Loopback traffic has no DSCP marks, and
+ * bypasses the kernel fallback (the nftables rules that forward gossip while the fence is down).
  */
 function marksReport(
   mode: FenceConfig['mode'],
@@ -266,9 +268,9 @@ function admissionOf({ config, ring, env: { clock }, inspection: { gossip }, con
   return new FenceAdmission({
     config,
     refreshMs: config.adoption.dnsRefreshMs,
-    // Whether the fence can confirm that a member is still at its address, by pinging it by name before forwarding the
-    // app's frames to it. Only a transparent fence sees the app's outbound frames, and only inspection provides the
-    // names.
+    // Whether the fence can confirm that a member is still at its address before forwarding the app's frames there. To
+    // confirm this, the fence pings the member by name. That requires transparent mode, to see the app's outbound
+    // frames, and inspection, to learn the names.
     asksMembers: config.mode.kind === 'transparent' && gossip !== undefined,
     gossip,
     discovery: ring.discovery,
@@ -313,8 +315,8 @@ function createMachine(
       await probes.refresh();
       evidence.invalidate();
     },
-    // The stage and the policy change together, so that no frame is evaluated with the new stage and the old label
-    // modes.
+    // Change the stage and the policy together. Otherwise a frame could be evaluated with the new stage, but with the
+    // old rules about which frames carry the cluster label.
     apply(stage) {
       fence.appLabel.enter(stage);
       return fence.setRules({ stage, starting: false, policy: incomingPolicy(fence) });
@@ -385,9 +387,9 @@ function startFromPeers(
 }
 
 /**
- * Returns a function, to be called periodically, that logs two kinds of peers: addresses that have left DNS but that
- * the app still sends to, and addresses that have stopped sending our label. An address of the second kind is reported
- * until it sends the label again, so it is not missed between two calls.
+ * Returns a function that the caller must run periodically. It logs two kinds of address: those that the app still
+ * sends to after their removal from DNS, and those that have stopped sending our cluster label. An address stays in the
+ * second group until it sends the label again, so it cannot be missed between two runs.
  */
 function createPeerChangeLogger(fence: FenceParts, evidence: FenceEvidence): () => void {
   const { name } = fence.config;
@@ -398,8 +400,8 @@ function createPeerChangeLogger(fence: FenceParts, evidence: FenceEvidence): () 
     () => LABEL_LOST_WORDS,
     (fields, message) => fence.log('warn', message, fields),
   );
-  // The app sending to an address that has left DNS is logged as info, not as a warning, because it happens for a while
-  // after every pod restart.
+  // After every pod restart, the app keeps sending for a while to an address that was removed from DNS. So log this as
+  // info, not as a warning.
   const left = createPeerLog(name, words, (fields, message) => fence.log('info', message, fields));
   return () => {
     fallen.logChanges(evidence.labelRegressions(), clock.now());

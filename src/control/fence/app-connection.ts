@@ -25,8 +25,8 @@ export function keyringInUse(context: FenceContext): Keyring | undefined {
 
 /**
  * Calls `send` for each address at which the app may listen, and returns the first result that is not undefined. An app
- * may dial in one address family and listen only in the other. So this tries the family of the given peer address
- * first, and then the other family. Rejects if the app's network namespace has disappeared.
+ * may connect to its peers over IPv4 but listen only on IPv6, or the reverse. So this function tries both address
+ * families, starting with that of the peer's address. Rejects if the app's network namespace has disappeared.
  */
 export async function sendToApp<Answer>(
   { config: { mode }, context, env: { clock, network }, tls }: Pick<FenceParts, 'config' | 'context' | 'env' | 'tls'>,
@@ -57,7 +57,9 @@ export function wireConnection(
     : peerConnection(fence, transport, identity.labelMode());
 }
 
-/** Returns connection settings that match what the app would send without a fence. */
+/**
+ * Returns connection settings with the cluster label that the app itself sends, if any, as though the app had no fence.
+ */
 export function unfencedConnection(fence: FenceParts, transport: Contact['transport']): PushPullOptions {
   const { sends, appLabel = fence.context.label } = fence.labelModes;
   const label = sends === 'own' ? appLabel : new Uint8Array(0);

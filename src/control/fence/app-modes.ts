@@ -1,11 +1,12 @@
 /**
- * Keeps a fence's label modes (whether its app sends and accepts a cluster label) in sync with the app. It decides when
- * to probe the app for its label, and applies the result. Learning a label never changes the stage, and the state file
- * stores the result. A fence in listen mode does not learn its app's label, although it could ping the app. The app's
- * outbound connections bypass such a fence, so it would not notice a change of label, and cannot add a missing one. If
- * it learned that the app sends the label, the ring could advance beyond `accept`, and a pod that later stopped sending
- * the label would be cut off at `enforce`. So in listen mode, only a configured `app.sends` lets the ring advance that
- * far.
+ * Tracks whether a fence's app sends and accepts a cluster label. This module decides when to probe the app for its
+ * label, and applies the result. The state file stores the result. Learning a label never changes the stage.
+ *
+ * A fence in listen mode does not learn its app's label, although it could ping the app. The app's outbound connections
+ * bypass such a fence, so the fence cannot notice a change of label or add a missing label. Suppose that the fence
+ * learned that the app sends the label. The ring could then advance beyond `accept`. If the pod later stopped sending
+ * the label, it would be cut off at `enforce`. So in listen mode, the ring advances beyond `accept` only if `app.sends`
+ * is configured.
  */
 
 import type { FrameSource } from '../../core/gossip/gossip.ts';
@@ -43,8 +44,8 @@ export class AppLabelWatch implements LearnedModes {
   #modesByConfig = new WeakMap<FenceConfig, AppModes>();
 
   /**
-   * Of the fence's parts, only `config`, `env` and `firstStage` need to exist yet. `onChange` resolves once the rules
-   * use the new modes.
+   * `fence` may be incomplete at this point: the constructor needs only its `config`, `env` and `firstStage`.
+   * `onChange` is called when the app's cluster label changes, and resolves once the fence's rules reflect the change.
    */
   constructor(fence: Parts, onChange: () => Promise<void>) {
     const { config, env } = fence;
@@ -82,7 +83,8 @@ export class AppLabelWatch implements LearnedModes {
     const contact = contactOf(source);
     if (contact === undefined || this.#fence.config.learnedModes.length === 0) return;
     if (this.#isUnexpected(source.label)) void this.verifyLabel(Uint8Array.from(source.label), contact);
-    // The fence assumes no label by default, so the app does not need to confirm an unlabelled frame.
+    // By default, the fence assumes that the app sets no label. An unlabelled frame agrees with that, so there is no
+    // need to verify it by pinging the app.
     else this.#learned ??= { label: NO_LABEL, wire: 'none' };
   }
 
@@ -91,10 +93,10 @@ export class AppLabelWatch implements LearnedModes {
   }
 
   /**
-   * Called when the app does not respond to a peer's join, which suggests that the fence assumes the wrong label for
-   * it. An app that joins no peer sends no frame that would reveal its label, so the fence has to try candidates: the
-   * ring's label, no label, the label of the peer's app, and any label with which this app failed to join that peer.
-   * The last two come from the gateway, so a fence without a gateway can find only the first two.
+   * Called when the app does not respond to a peer's join. This suggests that the fence is wrong about the app's
+   * cluster label. An app that joins no peer sends no frame that would reveal its label, so the fence has to guess. It
+   * tries the ring's label, and it tries no label. A fence in a gateway also tries two more that the gateway supplies:
+   * the label of the peer's app, and any label that our app used in a failed join to that peer.
    */
   noteUnansweredJoin(contact: Contact): void {
     const { config, ring } = this.#fence;
@@ -121,9 +123,9 @@ export class AppLabelWatch implements LearnedModes {
 
   async #learn(label: Uint8Array, contact: Omit<Contact, 'atMs'>): Promise<void> {
     if (!this.#isUnexpected(label)) return;
-    // Test with a wrong label whether the app verifies labels. Only a dskit app can set a label without verifying it.
-    // Such an app responds to a ping with any label, so its response does not prove that `label` is its own: the fence
-    // could mistake a label from another process in the same network namespace for the app's.
+    // Send a ping with a wrong label, to test whether the app verifies labels. Only a dskit app can set a label without
+    // verifying it. Such an app responds whatever the ping's label is, so a response does not prove that the app uses
+    // `label`. The fence may have seen `label` in the traffic of another process in the same network namespace.
     const takesAny =
       label.length > 0 && contact.transport === 'dskit' && (await this.#respondsToLabel(WRONG_LABEL, contact));
     const learned = learnedAt(this.#fence.context.snapshot().settings.stage, label, this.#learned);

@@ -63,15 +63,15 @@ export class FenceApp implements App {
 
   async refreshView(): Promise<boolean> {
     const { config, env, inspection, tls } = this.#fence;
-    // Only a transparent fence reads its app's table. In listen mode gossip may be bypassing the fence, and a table
-    // read directly from the app would make a stage change look safe nevertheless.
+    // Only a transparent fence reads its app's member table. In listen mode, gossip may be bypassing the fence. A table
+    // read directly from the app would hide that, and make a stage change look safe.
     const contact = config.mode.kind === 'transparent' ? this.#contact() : undefined;
     if (contact === undefined) return false;
     return this.#dedupe('', async () => {
       const answer = await this.table(contact).catch(() => undefined);
-      // Ignore a table that has more rows than the exploit filter allows. At `accept` the filter would reject such a
-      // table, but the fence records that objection only when it sees the table in real gossip. Using this copy could
-      // make the step look safe before then.
+      // At `accept`, the fence would reject a member table with more rows than `limits.pushPullNodes`. It reports that
+      // as a reason not to advance only once it sees the table in real gossip. Until then, using this copy could make
+      // advancing look safe, so ignore an oversized table.
       if (answer?.outcome !== 'table' || answer.rows.length > tls.streams.limits.pushPullNodes) return false;
       inspection.gossip?.appTable({ ...contact, atMs: env.clock.now() }, answer.rows);
       return true;
@@ -79,10 +79,10 @@ export class FenceApp implements App {
   }
 
   /**
-   * Reads the app's member table again if the fence's view of it may be stale: the view has an alive member that is not
-   * on the allowlist, and gossip has stopped mentioning that member. The member may have died unnoticed, because gossip
-   * does not report the death of an app's last peer, or of a foreign member that the fence has removed. It would then
-   * look like a merge for an hour.
+   * Reads the app's member table again if the fence's copy may be stale. The sign of that is a member that is listed as
+   * alive and is not on the allowlist, but that gossip no longer mentions. Such a member may have died unnoticed:
+   * gossip does not report the death of an app's last peer, or of a foreign member that the fence has removed. Without
+   * a fresh table, the fence would report that dead member as a merge for an hour.
    */
   recheck(): void {
     const nowMs = this.#fence.env.clock.now();
@@ -94,9 +94,9 @@ export class FenceApp implements App {
   }
 
   /**
-   * If the app was running before its fence started, requests the app's member table once. The app's next push/pull may
-   * be minutes away, and the fence needs a table for two things: to judge any step safe, and to strip a member that has
-   * the name of another ring's pod.
+   * If the app was running before its fence started, requests the app's member table once, because the app's next
+   * push/pull may be minutes away. Without a table, the fence cannot declare any stage change safe. Nor can it remove
+   * from gossip a member that has the name of another ring's pod.
    */
   start(): void {
     if (this.#fence.env.foundRunning === true) this.#awaitFirstTable(FIRST_TABLE.checksMax);

@@ -39,7 +39,8 @@ export async function examine(
     const cause = { code: 'refused', reason: 'peer_not_admitted', address, isTold: true } as const;
     return { fence: 'ours', reportedCause: { cause, isApp: false } };
   }
-  // The address may be the second address of a healthy member.
+  // A member can have two addresses. If the member behind this address is alive in gossip, this may just be the address
+  // that it does not gossip at.
   const isHealthy = !isAppIsolated && fence.inspection.gossip?.stateOf(ofFence.member ?? '') === 'alive';
   if (isHealthy && ofFence.reportedCause === undefined) return { ...ofFence, reply: 'absent' };
   const labelMode = adoption.identity.labelMode();
@@ -61,9 +62,9 @@ export async function examine(
     return result.because === 'absent' ? 'absent' : 'rebuffs';
   };
   const reply = await replyTo(wireConnection(fence, adoption, transport));
-  // If the address has one of our fences, further probes are normally unnecessary. The exception is a pod that sends
-  // unlabelled gossip and drops our ping: its gossip must be bypassing its fence, as happens when a service mesh takes
-  // the port.
+  // If one of our fences runs at the address, further probes are normally unnecessary. The exception is a pod that
+  // sends unlabelled gossip and drops our ping. That pod's gossip must be bypassing its fence, for example because a
+  // service mesh intercepts the gossip port.
   const isKnown = isOurs && !(reply === 'rebuffs' && refusal?.reason === 'label_missing');
   if (isKnown || reply === 'absent' || reply === 'hangs' || (reply === 'answers' && !isAccused))
     return { ...ofFence, reply };
@@ -73,9 +74,9 @@ export async function examine(
     const labelled = labelMode === 'own' ? reply : await replyTo(peerConnection(fence, transport, 'own'));
     return { ...ofFence, reply, takesLabel: labelled === 'answers' && !fence.config.isLabelShared };
   }
-  // `lastRead` is the table that an earlier probe read from this member. Reuse it only while the member still drops our
-  // pings. Once the member responds, the app's join to it will be retried, and that needs a fresh check of who has the
-  // address.
+  // `lastRead` is the member table that an earlier probe read from this member. Reuse it only while the member still
+  // drops our pings. Once the member responds, the fence will retry the app's join. Before that, it must check again
+  // which member is at the address.
   if (lastRead !== undefined && reply === 'rebuffs') return { ...ofFence, reply, unfencedTable: lastRead };
   const table = await pushPull(bare, member, []);
   if (table.outcome !== 'table') return { ...ofFence, reply };
@@ -96,9 +97,9 @@ export async function examine(
 
 /**
  * Whether one of our ring's fences appears to be behind the address, which may belong to a load balancer. When an app
- * is cut off, its fence keeps pinging the addresses that the app dials, with and without the label. So if an address
- * that is not allowed keeps sending us both labelled pings and rejected frames, they probably come from such a fence. A
- * load balancer hides every other sign of it.
+ * is cut off, its fence keeps pinging the addresses that the app dials, both with and without the cluster label. We
+ * then receive a steady mix of labelled pings and rejected frames from an address that is not on the allowlist. Behind
+ * a load balancer, this mix is the only sign of that fence.
  */
 function hidesOurFence({ inspection: { gossip }, config, context }: FenceParts, suspicion: AddressFacts): boolean {
   const { address, isAdmitted, hasAliveMember, refusal } = suspicion;
@@ -114,8 +115,8 @@ async function queryFence(fence: FenceParts, adoption: FenceAdoption, address: s
   const answer = fromLeader ?? (fence.env.adminPort === 0 ? undefined : await adoption.probes.queryAdmin(address));
   if (answer?.outcome !== 'fences') return { fence: answer?.outcome ?? 'unknown' };
   const ours = answer.fences.find((one) => isOfRing(one, fence.config));
-  // A fence that reports our ring's name may belong to a ring of the same name in another Kubernetes cluster. It counts
-  // as foreign here, and a separate finding reports it.
+  // The responding fence may report our ring's name, but belong to a ring of the same name in another Kubernetes
+  // cluster. Treat such a fence as foreign. A separate finding reports the name clash.
   const isNamesake =
     fromLeader === undefined &&
     lacksListing(fence.context.admission(), address) &&
@@ -139,8 +140,8 @@ function reportedCause(
 }
 
 /**
- * Returns the two stages in order, if this fence and a fence at stage `other` drop each other's frames. Otherwise
- * undefined.
+ * If this fence and a fence at stage `other` would drop each other's frames, returns the lower and the higher of their
+ * two stages. Otherwise returns undefined.
  */
 export function stageGapTo(
   other: Stage,

@@ -30,9 +30,9 @@ export function composeCutOffWatch(
   vetoed: () => readonly VetoedJoin[],
 ): CutOffWatch {
   /**
-   * The members that are known to have had a fence of this ring, as a map from address to member name. An entry
-   * outlives the fence: it stays until the member leaves the ring, or until neither gossip nor DNS lists it at that
-   * address.
+   * Maps address to member name, for each member that is known to have had a fence configured for this ring. The entry
+   * stays even if that fence stops. It is removed when the member leaves the ring, or when neither gossip nor DNS lists
+   * the member at that address.
    */
   let guarded = new Map<string, string>();
   return new CutOffWatch({
@@ -53,7 +53,10 @@ export function composeCutOffWatch(
   });
 }
 
-/** Returns the watch's cut-offs, updated for use in reports (identity/cut-off-report.ts). */
+/**
+ * Returns the cut-off members that `watch` has detected, for use in reports. Each entry is first updated with the
+ * member's current state (identity/cut-off-report.ts).
+ */
 export function reportedCutOffs(fence: FenceParts, adoption: FenceAdoption, watch: CutOffWatch): readonly CutOff[] {
   const cutOffs = watch.all();
   if (cutOffs.length === 0) return [];
@@ -77,10 +80,10 @@ export function reportedCutOffs(fence: FenceParts, adoption: FenceAdoption, watc
 }
 
 /**
- * Records members that the app has lost because they have no fence, as failed joins, so that the join is retried once
- * the member has a fence. A member without a fence can join a ring at `label`, but it discards our labelled frames.
- * That member and our app then soon declare each other dead, and neither joins again. The cut-off detection alone does
- * not cover this, because the member's fence may start before the member is reported as cut off.
+ * A member without a fence can join a ring at the `label` stage, but it discards our labelled frames. That member and
+ * our app then soon declare each other dead, and neither joins again. This function records each such member as a
+ * failed join, so that the join is retried once the member has a fence. The cut-off detection alone does not cover this
+ * case, because the member's fence may start before the member is reported as cut off.
  */
 function rememberUnfencedLosses(fence: FenceParts, adoption: FenceAdoption, evidence: readonly Evidence[]): void {
   if (adoption.identity.labelMode() !== 'own') return;
@@ -108,8 +111,8 @@ function snapshotOf(
   const isAdmitted = (address: string) => context.admission().admits(address);
   const isUnreadable = lazy(() => !inspects || whyUnreadable(situation) !== undefined);
   const traffic = lazy(() => context.peers.records(nowMs).filter(({ address }) => !own.has(address)));
-  // Chooses the timestamp that shows when gossip last passed the fence. A fence in listen mode does not see what its
-  // app sends, so it uses the last labelled frame that it received.
+  // Choose the timestamp that shows when gossip last passed the fence. This is normally when the app last sent a frame.
+  // In listen mode, the fence sees only inbound traffic, so use the time when a frame with our label last arrived.
   const passed = fence.config.mode.kind === 'listen' ? 'lastOwnMs' : 'lastSentMs';
   const passedMs = lazy(() => traffic().reduce((ms, one) => Math.max(ms, one[passed]), 0));
   const foreignPeers = lazy(() => fence.rejections.foreignPeers(nowMs));
@@ -126,9 +129,10 @@ function snapshotOf(
   const rejections = fence.rejections.rejections(REJECTION_ROWS_MAX);
   const recentlyDialled = (): readonly { readonly address: string }[] => {
     const sentTo = traffic().filter(({ lastSentMs }) => isRecent(lastSentMs));
-    // Addresses that the app tried to dial count too, even if the local fence rejected the join as `peer_changed`. That
-    // can happen to a real member whose own fence is down: its kernel fallback (the nftables rules that take over from
-    // a fence) may drop our pings, so its address appears to have been reassigned.
+    // Also include the addresses that the app tried to join, but that the local fence rejected as reassigned
+    // (`peer_changed`). Such an address may still belong to a real member whose own fence is down. That member's kernel
+    // fallback (the nftables rules that take over from a fence) may drop our pings, so the address only appears to have
+    // been reassigned.
     const withheld = rejections.filter(({ reason, lastMs }) => reason === 'peer_changed' && isRecent(lastMs));
     return [...sentTo, ...withheld.map(({ peer }) => peer)];
   };
@@ -150,8 +154,8 @@ function snapshotOf(
       // An app that does not listen on its gossip port takes no part in the ring, so rejecting traffic to it cuts
       // nobody off. Only a rejection of the app's own outbound join matters.
       if (refusal?.direction !== 'outbound' && adoption.unusedPort.hasNoListener()) return undefined;
-      // If gossip cannot be read, the only sign of life is that frames are being forwarded and the rejections have
-      // stopped.
+      // If the fence cannot read gossip, it has to infer from traffic that the member is alive: frames are being
+      // forwarded, and the rejections have stopped.
       const hasPassed = (afterMs: number) => passedMs() > (refusal?.lastMs ?? 0) + afterMs;
       const lacksLabel =
         refusal?.reason === 'label_missing' &&

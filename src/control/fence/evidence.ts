@@ -57,28 +57,31 @@ import type { AdoptionEvidence } from './state.ts';
 const FRESH_MS = 1_000;
 
 /**
- * The maximum number of DNS names or pod lists that are reported as never having responded. If more than this fail,
- * they have a common cause.
+ * The fence reports the DNS names and pod lists for which no lookup has ever succeeded. It reports at most this many,
+ * because a larger number of failures has a common cause.
  */
 const DNS_UNKNOWN_MAX = 8;
 
 export interface EvidenceParts {
   readonly memory: FenceConfig['memory'];
-  /** How long a round of probes currently takes. `answersKeptMs` is how long the responses stay valid. */
+  /**
+   * `probeIntervalMs` returns how long one round of probes currently takes. `answersKeptMs` returns how long the
+   * responses to those probes stay valid.
+   */
   probeIntervalMs(): number;
   answersKeptMs(): number;
   isResting?(): boolean;
   /**
-   * `stage`, `labelModes` and `admission` may change while the fence runs. Each returns the identical value until it
-   * changes.
+   * `stage`, `labelModes` and `admission` may change while the fence runs. Until a change, each function returns the
+   * same value or object, so callers can detect a change with `===`.
    */
   stage(): Stage;
   labelModes(): Situation['labelModes'];
   admission(): Admission;
-  /** The other settings that affect whether a step is safe. They change together with `labelModes`. */
+  /** The other settings that affect whether a stage change is safe. They change together with `labelModes`. */
   settings(): Pick<PolicySettings, 'shield' | 'shieldLimits' | 'unterminatedTls' | 'isLabelShared'> &
     Pick<FenceConfig, 'quarantine'>;
-  /** Since when the app is known to be listening and the data path to be working, or 0 if unknown. */
+  /** The time since which the fence has known that the app is listening and that the data path works. 0 if unknown. */
   readySinceMs(): number;
   now(): number;
   /** Undefined while inspection is off. */
@@ -109,7 +112,7 @@ export interface EvidenceParts {
   wasFenceQueried(address: string): boolean;
   /** Our own app's addresses, in the format of formatAddress, and its gossip port. */
   readonly local: { has(address: string): boolean; readonly port: number };
-  /** Whether gossip was seen to be encrypted, and there are no keys. */
+  /** Whether the fence has seen encrypted gossip, but has no keys to decrypt it. */
   sealedWithoutKeys(): boolean;
   hasWrongKeys?(): Situation['hasWrongKeys'];
   tlsWithoutCertificates?(): boolean;
@@ -119,7 +122,10 @@ export interface EvidenceParts {
 }
 
 export interface FenceEvidence extends AdoptionEvidence {
-  /** Records a frame that was rejected, or that a later stage would have rejected or fragmented. */
+  /**
+   * Records a frame that the fence rejected. Also records a frame that would have been rejected or fragmented if the
+   * fence were at a higher stage.
+   */
   noteRejection(rejection: RejectedFrameReport): void;
   /** Invalidates the cached evidence. */
   invalidate(): void;
@@ -129,20 +135,21 @@ export interface FenceEvidence extends AdoptionEvidence {
    */
   targets(): readonly Evidence[];
   /**
-   * Returns the members to ping with the label. At `observe` there are none, because the next step does not depend on
-   * pings. At higher stages, they are the allowed members that have neither died nor left. A member is skipped until
-   * its fence has been queried, and also if that fence's stage shows that the member's app would drop the ping.
+   * Returns the members that should get a ping with the cluster label. At `observe` there are none, because the next
+   * stage change does not depend on pings. At higher stages, the result holds the allowed members that have neither
+   * died nor left. A member is skipped until the fence at its address has been queried. It is also skipped if the stage
+   * of that fence shows that the member's app would drop the ping.
    */
   pingTargets(): readonly ProbeTarget[];
   /**
-   * Returns the address of the first member that blocks the next step. The step cannot become safe until that member
-   * responds differently.
+   * Returns the address of the first member that blocks the next stage change. The change cannot become safe until that
+   * member's response to probes changes.
    */
   firstBlocker(): string | undefined;
   /**
-   * A member that DNS or the pod list no longer includes stays allowed for a grace period, and after that only while it
-   * has recently sent our label. Returns the addresses of such members whose last label is about to become too old, so
-   * that they can be pinged.
+   * When DNS or the pod list stops listing a member, the member stays allowed for a grace period. After that, it stays
+   * allowed only if it has recently sent our cluster label. Returns the addresses of the members that will soon fail
+   * this test, so that the fence can ping them.
    */
   leaversNeedingLabelProof(): ReadonlySet<string>;
   /**
@@ -157,11 +164,14 @@ export interface FenceEvidence extends AdoptionEvidence {
   isSpare(address: string): boolean;
   /** Whether a listed address belongs to an idle pod: one that does not use its gossip port. */
   isIdle(address: string): boolean;
-  /** Whether the address belonged to an idle pod within memory.window. */
+  /** Whether, within memory.window, the address belonged to a pod that did not use its gossip port. */
   wasIdle(address: string): boolean;
 }
 
-/** The fence's monitoring period starts with this call. Uses no timers. */
+/**
+ * Creates the collector of a fence's evidence. The time for which the fence has monitored its ring is counted from this
+ * call. Uses no timers.
+ */
 export function composeEvidence(parts: EvidenceParts): FenceEvidence {
   const watchedSinceMs = parts.now();
   const membersEvictedMs = watchGrowth(() => parts.gossip?.evictions().members ?? 0, parts.now);
@@ -170,7 +180,7 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
   let last: EvidenceSnapshot | undefined;
   let spare: ReadonlySet<string> = new Set();
   let labellingSinceMs: Situation['labellingSinceMs'];
-  /** When each address last belonged to an idle pod. Entries expire after memory.window. */
+  /** When each address last belonged to a pod that did not use its gossip port. Entries expire after memory.window. */
   const lastIdleMs = new Map<string, number>();
 
   const currentSnapshot = (maxAgeMs = FRESH_MS): EvidenceSnapshot => {
@@ -194,8 +204,9 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
     return last;
   };
   /**
-   * The fence may be resting, which means that it scans its tables less often (scan-throttle.ts). The last scan is then
-   * recent enough for choosing which members to probe. Status requests and stage changes always get fresh evidence.
+   * While its ring is healthy and nothing changes, the fence scans its tables less often (`isResting`,
+   * scan-throttle.ts). The last scan is then recent enough for choosing which members to probe. Status requests and
+   * stage changes always get fresh evidence.
    */
   const cachedSnapshot = (): EvidenceSnapshot =>
     currentSnapshot(parts.isResting?.() ? RESTING_SCAN_INTERVAL_MS : FRESH_MS);
@@ -266,11 +277,12 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
     pingTargets() {
       if (parts.stage() === 'observe') return [];
       const { situation } = cachedSnapshot();
-      // The fence needs pings only to check its own steps. If its gossip port is unused, it follows the ring and checks
-      // no steps.
+      // The fence needs pings only to check whether its own stage changes are safe. If its app does not use the gossip
+      // port, the fence makes no such checks. It follows the stages of the ring's other fences instead.
       if (situation.followedStages !== undefined) return [];
-      // Skip the addresses of dual-stack pods at which gossip lists no member. An app gossips at only one of its pod's
-      // addresses. A ping to the other would be refused, and that pod's fence would then report its app as down.
+      // A dual-stack pod has two addresses, but its app gossips at only one. Skip an address of such a pod if gossip
+      // lists no member there. A ping to the unused address would be refused, and that pod's fence would then report
+      // its app as down.
       const dualStack = new Set(parts.dns.hosts().flat());
       const blocker = firstBlocker();
       const paddings = paddedPingBytes(situation.rejected);
@@ -297,7 +309,7 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
   };
 }
 
-/** Returns the evidence, including the rows of idle pods. */
+/** Returns the evidence, including the entries for pods that do not use their gossip port. */
 function withIdlePods({ evidence, idle = [] }: Situation): readonly Evidence[] {
   return [...evidence, ...idle];
 }
@@ -351,7 +363,7 @@ interface EvidenceSnapshot {
   readonly spare: ReadonlySet<string>;
   readonly idleAddresses: ReadonlySet<string>;
   readonly steps: Map<Stage, Step>;
-  /** These are computed on first use and cached, because clients can poll the admin API at any rate. */
+  /** The next three fields are computed on first use and cached, because clients can poll the admin API at any rate. */
   fallbacks?: readonly LabelRegression[];
   leftListing?: readonly StaleDestination[];
   removable?: Removable;
@@ -446,9 +458,9 @@ function takeSnapshot(
     oversizeState: parts.oversizeState?.(),
     marks: parts.marks?.(),
     listing: listingOf(dns.sources()),
-    // A fully fenced ring needs only a short observation period before `enforce` (fully-fenced.ts). That is safe only
-    // if all the ring's pods and Services use the app's gossip port. Traffic to another port may bypass the sender's
-    // fence, and a join through a Service is too rare to be noticed in a short period.
+    // If every member has a fence, the ring is monitored for only a short time before `enforce` (fully-fenced.ts). That
+    // is safe only if all the ring's pods and Services use the app's gossip port. Traffic to another port may bypass
+    // the sender's fence. Also, joins through a Service are so rare that a short time may not reveal them.
     admitsOnlyPods:
       dns.admitsOnlyPods?.() === true &&
       [...evidence.filter(({ listed }) => listed), ...admission.services].every(({ port }) => port === local.port),
@@ -464,8 +476,9 @@ function takeSnapshot(
 }
 
 /**
- * `count` reads an eviction counter. Returns a function that gives the time at which the counter was last seen to grow,
- * or 0 if never. Noticing growth late is safe: the eviction then seems more recent, and blocks steps for longer.
+ * Watches the eviction counter that `count` reads. The returned function gives the time at which it last saw the
+ * counter grow, or 0 if never. It is safe to notice growth late: the eviction then seems more recent, so it blocks
+ * stage changes for longer.
  */
 function watchGrowth(count: () => number, now: () => number): () => number {
   let known = count();

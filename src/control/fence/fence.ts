@@ -83,7 +83,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
    * files cannot be read, and with a StartError if this process cannot run its engine.
    */
   static async create(config: FenceConfig, ring: FenceRing, env: FenceEnv): Promise<Fence> {
-    // The engine thread takes a while to start, so the files are read concurrently.
+    // The engine thread takes a while to start, so read the secret files in the meantime.
     const [secrets, engine] = await Promise.all([openSecrets(config, env), env.engines.choose(config, env.network)]);
     return new Fence(config, ring, env, secrets, engine.why, (fence) =>
       engine.createPath({
@@ -96,8 +96,8 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
   }
 
   /**
-   * Creates a fence in listen mode for an app that runs in this process. That app also sends through the fence
-   * (`outboundPacket`, `outboundStream`).
+   * Creates a fence for an app that runs in this process. The fence listens on its own port and forwards to the app.
+   * The app also sends its traffic through the fence (`outboundPacket`, `outboundStream`).
    */
   static async createInside(
     config: FenceConfig & { readonly mode: ListenMode },
@@ -186,14 +186,15 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
 
   /** Opens the sockets. Rejects with a StartError, in which case the caller must stop the fence. */
   async start(): Promise<void> {
-    // Adoption starts first, so that DNS has been queried by the time the first frame arrives.
+    // `adoption` starts the DNS lookups. Start it first, so that DNS has been queried by the time the first frame
+    // arrives.
     this.adoption.start();
     this.#repairs.start();
     this.app.start();
     await this.path.start();
   }
 
-  /** Stops all parts of the fence. Returns how many streams and sessions were interrupted. */
+  /** Stops all parts of the fence. Returns how many TCP streams and UDP sessions were interrupted. */
   async stop(): Promise<Cut> {
     this.#repairs.stop();
     this.app.stop();
@@ -206,9 +207,9 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
   }
 
   /**
-   * Applies the configuration `next`, or returns why the fence cannot enter the stage that `next` asks for. The
-   * allowlist settings are applied first, even if the stage is then refused, because the stage change is checked
-   * against them. With `onlyCheck`, the stage change is only checked, and the remaining settings are not applied.
+   * Applies the configuration `next`, or returns why the fence cannot enter the stage that `next` asks for. The safety
+   * check of a stage change depends on the allowlist. So the allowlist settings are applied first, even if the stage is
+   * then refused. With `onlyCheck`, this method stops after the safety check, and applies no other settings.
    */
   async reconfigure(next: FenceConfig, { onlyCheck = false } = {}): Promise<string | undefined> {
     const { admission, machine } = this.adoption;
@@ -233,9 +234,9 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
     } finally {
       this.#incoming = undefined;
     }
-    // Turning auto on normally cancels a manual step down, but not in a gateway's fence. There `auto` comes from the
-    // Helm chart's values, which apply to many rings, and must not turn filtering back on in a ring where someone
-    // turned it off.
+    // If a user has lowered the stage, turning `auto` on normally lets the fence advance again. A gateway's fence is an
+    // exception, because its `auto` setting comes from the Helm chart's values, which apply to many rings. Those values
+    // must not turn filtering back on in a ring where someone turned it off.
     machine.setAuto(next.auto, this.ring.leader !== NO_LEADER);
     await this.#applyPolicy();
     return undefined;
@@ -281,8 +282,9 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
       foundRunning: env.foundRunning,
       clock: env.clock,
       sentOwnLabelRecently: proofs.sentOwnLabelRecently,
-      // At `observe`, quarantine has no effect on traffic. The incoming configuration is used there, so that a reload
-      // that enables both quarantine and `accept` is checked with quarantine on.
+      // A reload may enable both quarantine and `accept`, and its safety check must then run with quarantine on. So at
+      // `observe`, read the setting from the configuration that is being loaded. This is harmless, because quarantine
+      // has no effect on traffic at `observe`.
       quarantine: () => (isObserving() ? this.incoming : this.config).quarantine,
       otherPods,
       pods: env.pods,
@@ -344,8 +346,8 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
         this.#cutOffs.isTrackingAny() ||
         this.adoption.loneApp.isQuiet() ||
         this.path.isBlocked?.() === true,
-      // The fence scans less often while it is healthy. A pending warning becomes active when its grace period ends,
-      // and only a scan notices that. So pending warnings count as unhealthy too.
+      // A healthy fence scans its tables less often. But only a scan notices that a pending warning's grace period has
+      // ended, and activates the warning. So a fence with a pending warning counts as unhealthy too.
       isHealthy: () =>
         isRingHealthy(this.adoption.evidence.situation()) &&
         gossip?.warnings(now(), { includePending: true }).length === 0 &&
@@ -392,7 +394,10 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
     this.adoption.identity.unreachable.recordFailure(dial);
   }
 
-  /** Runs the periodic checks every few seconds. They run together because they share the same cached evidence. */
+  /**
+   * Runs the periodic checks every few seconds. They run together because they read the same cached data about the
+   * members.
+   */
   async #tick(): Promise<void> {
     void this.#advertisedPort.tick();
     void this.adoption.identity.unreachable.tick();
@@ -412,7 +417,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
     };
     const logFindings = (): void =>
       findings && this.env.sink.findings(this.config.name, findings, this.env.clock.now());
-    // Log an already confirmed merge now, so that unresponsive peers do not delay it.
+    // `watchPeers` may wait for unresponsive peers. So if a merge is already confirmed, log it first.
     if (gossip?.alarmsRaised()) logFindings();
     await this.adoption.watchPeers();
     logFindings();

@@ -1,7 +1,7 @@
 /**
- * Verifies who has an address. It answers three questions. Is the member that gossip lists at the address still there?
- * Is a member from before the fence's restart there? Which members belong to another ring? The fence pings a member by
- * name, because memberlist ignores a ping for any other name.
+ * Verifies which member is running at an IP address. The code answers three questions. Is the member that gossip lists
+ * at the address still there? Is a member that the fence knew before it restarted at that address? Which members belong
+ * to another ring? The fence pings a member by name, because memberlist ignores a ping for any other name.
  */
 
 import { lacksListing } from '../../core/policy/admission.ts';
@@ -48,7 +48,10 @@ export interface FenceIdentity {
   findForeignMembers(): Promise<void>;
   readonly missing: MissingMembers;
   readonly unreachable: UnreachableMembers;
-  /** Whether the app's frames carry the label when they leave the fence (`own`) or not (`none`). */
+  /**
+   * Returns `own` if the app's frames carry the ring's cluster label when they leave the fence, and `none` if they
+   * carry no label.
+   */
   labelMode(): LabelMode;
   /**
    * Probes whether the member at the address is ours. Either of two results proves it: the member responds to a ping
@@ -71,19 +74,20 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
     return now === 'observe' ? wire : wireLabelMode(now, wire);
   };
   let isStopped = false;
-  // Starts no pings once the fence has stopped. A delayed probe may still run then, when the pod's network namespace is
-  // already closed.
+  // Start no pings once the fence has stopped. A delayed probe may still run after the pod's network namespace has been
+  // closed.
   const round = () => (isStopped ? undefined : probes.pinger.round(labelMode()));
   const hasFenceOfRing = async (address: string) => {
     if (adminPort === 0 || isStopped) return false;
-    // The API server lists a new pod only some seconds after the pod starts. Until then, the local fence allows the
-    // pod's address, for at most a minute, if a gateway of this same Ringfence installation confirms that it runs a
-    // fence of the ring there. This leaves a gap. If the pod is deleted before it is listed, or its gateway has not
-    // seen the deletion yet, the next owner of the address is allowed for that time.
+    // The API server lists a new pod only some seconds after the pod starts. In the meantime, a gateway of the same
+    // Ringfence installation can confirm that it runs one of this ring's fences at the pod's address. The local fence
+    // then allows the address for at most a minute. This has a weakness: the pod may be deleted before it is listed, or
+    // its gateway may not have seen the deletion yet. The next owner of the address is then allowed for that time.
     const isUnlisted = lacksListing(context.admission(), address);
     const roster = isUnlisted ? fence.ring.leader.fencesAt(address) : undefined;
-    // The leader's list of fences keeps a deleted pod's fence for some seconds. So trust that list only if no earlier
-    // pod is known at the address. Otherwise the new pod's own fence must respond on the admin port.
+    // The leader's list of fences still includes a deleted pod's fence for some seconds. So trust that list only if no
+    // earlier pod is known at the address. If the list does not settle the question, the new pod's own fence must
+    // respond on the admin port.
     if (fencesOfRing(roster, fence.config).length > 0 && pods?.at(new Set([address])).length === 0) return true;
     const fences = fencesOfRing(await probes.queryAdmin(address), fence.config);
     return fences.some(({ installation }) => !isUnlisted || installation === fence.config.installation);
@@ -105,8 +109,8 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
     share,
     times,
   });
-  // Members that are pods of another ring are left out of the probe. Such a pod may have entered our gossip before the
-  // API server listed it. It would respond to a ping with its name, and so be mistaken for our member.
+  // Do not ping a member that is a pod of another ring. Such a pod may have entered our gossip before the API server
+  // listed it. It would respond to a ping for its name, and the fence would mistake it for one of our members.
   const isOtherPod = ({ name = '', address, port }: ProbeTarget) =>
     gossip?.isOtherPod({ name, address, port }, context.now());
   const probeIdentity: IdentityProbe = (address, members, isPatient) =>
@@ -136,8 +140,9 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
           fleet: probes.fleet,
           members: evidence.targets,
           now: context.now,
-          // This probe must succeed only if the suspected foreign member itself responds. The secondary checks would
-          // also succeed for one of our own members at that address, so there are none.
+          // This probe must succeed only if the suspected foreign member itself responds. So leave out the secondary
+          // checks, which look for our cluster label or one of our fences. They would also succeed if one of our own
+          // members had that address.
           probeIdentity: createIdentityProbe({ clock, round, secondaryChecks: [] }),
         });
   const missing = watchMissingMembers({
@@ -151,8 +156,8 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
     mayPing(address) {
       if (evidence.isSpare(address)) return false;
       const hasNewOwner = context.admission().hasNewOwner(address);
-      // Check again who has the address. Normally a frame from the app triggers that check, but after a long partition
-      // the app no longer sends to the address.
+      // Check again which member is at the address. Normally the fence does this when the app sends a frame there, but
+      // after a long partition the app no longer sends to the address.
       if (hasNewOwner) void owners.check(address);
       return !hasNewOwner;
     },
@@ -162,9 +167,9 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
     round,
     members: () =>
       gossip?.members(context.now()).flatMap((member) => {
-        // `lastHeardMs` is based on the source addresses of frames, so it misses a member that shares its address or
-        // sends from one that it does not advertise. A member's pings contain its name, so they count as hearing from
-        // it too.
+        // `lastHeardMs` is based on the source addresses of frames. It misses a member that shares an address with
+        // another member, or that sends from an address other than the advertised one. A ping contains the sender's
+        // name, so also count the member's last ping.
         const lastHeardMs = Math.max(member.lastHeardMs ?? 0, gossip.pingedMs(member.name));
         return member.app ? [] : { ...member, lastHeardMs };
       }) ?? [],
@@ -193,19 +198,23 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
 
 interface KnownMembers {
   /**
-   * Looks `peer` up in two ways: in the allowlist's sources, and by probing the member or fence at its address.
-   * Resolves once either lookup has confirmed the peer, or both have failed. Never rejects.
+   * Looks `peer` up in two ways. It queries the DNS names and pod lists that make up the allowlist, and it probes the
+   * member or fence at the peer's address. Resolves once either lookup has confirmed the peer, or both have failed.
+   * Never rejects.
    */
   lookUp(peer: UnclearPeer): Promise<void>;
-  /** Returns the members that gossip lists at `address`. If there are none, returns those stored before the restart. */
+  /**
+   * Returns the members that gossip lists at `address`. If there are none, returns the members that the fence stored
+   * for that address before it restarted.
+   */
   at(address: string): readonly ProbeTarget[];
   start(): void;
   stop(): void;
 }
 
 /**
- * Tracks members that are not on the allowlist: those stored before the restart, and those that a probe of their
- * address confirms.
+ * Tracks two kinds of members that are not on the allowlist: members that the fence stored before it restarted, and
+ * members that it has confirmed by probing their address.
  */
 function composeKnownMembers(
   fence: FenceParts,

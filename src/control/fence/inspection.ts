@@ -1,6 +1,6 @@
 /**
- * Assembles the parts of a fence that read the gossip payload: the keys, quarantine, and inspection, which feeds the
- * gossip view.
+ * Assembles the parts of a fence that read the gossip payload: the encryption keys, quarantine and inspection.
+ * Inspection decodes frames to build the fence's view of the ring (GossipView).
  */
 
 import { type Clock, every, wallTime } from '../../base/process/clock.ts';
@@ -32,20 +32,23 @@ import type { Network } from '../../proxy/network.ts';
 import { appPortOf, createOwnAddresses } from './own-addresses.ts';
 
 /**
- * How often the quarantine rules are checked for changes. This is the longest delay before the engine thread learns of
- * a change.
+ * How often the quarantine rules are checked for changes. A change takes at most this long to reach the engine thread,
+ * which forwards the traffic.
  */
 const QUARANTINE_SYNC_MS = 1_000;
 /**
- * Computing merge findings scans every table, which takes 17 ms for 10,000 members. So the fence computes them only
- * once per this many checks of the quarantine rules.
+ * The fence looks for signs of merged rings only once per this many checks of the quarantine rules. The search scans
+ * every table, which takes 17 ms for 10,000 members.
  */
 const SYNCS_PER_FINDINGS_CHECK = 3;
 
 export interface FenceInspection {
-  /** The interface that the data path calls, through FenceContext. */
+  /** Gives the data path (the code that forwards frames) access to frame payloads, through FenceContext. */
   readonly payload: PayloadAccess;
-  /** The shared memory in which the engine thread queues frames for inspection. Undefined while inspection is off. */
+  /**
+   * Shared memory for the frames that await inspection. The engine thread, which forwards the traffic, writes to it.
+   * Undefined while inspection is off.
+   */
   readonly queues: InspectionQueues | undefined;
   /** Schedules the inspection of the frames in `queues`. */
   inspect(): void;
@@ -62,11 +65,11 @@ export interface FenceInspection {
    * is off.
    */
   keysMismatch(): boolean | undefined;
-  /** The fence's keys may fail on the app's gossip but work on a peer's. In that case, returns such a peer. */
+  /** If the fence's keys cannot decrypt the app's gossip but can decrypt a peer's gossip, returns that peer. */
   peerWithFittingKey(): string | undefined;
   /**
-   * Starts keeping the keys and the quarantine rules up to date. Calls `onChange` when the engine thread must be
-   * updated, and `onFindings` every few seconds.
+   * Starts periodic updates of the keys and the quarantine rules. Calls `onChange` when a change must be passed to the
+   * engine thread, which forwards the traffic. Calls `onFindings` every few seconds.
    */
   start(onChange: () => void, onFindings: () => void): void;
   stop(): void;
@@ -82,17 +85,23 @@ interface InspectionOptions {
   readonly clock: Clock;
   /** Whether the address recently sent our label. */
   sentOwnLabelRecently(address: string, nowMs: number): boolean;
-  /** Whether foreign members are stripped. It is called about once a second, because a reload can change it. */
+  /**
+   * Whether foreign members are removed from gossip. A configuration reload can change the result, so this function is
+   * called about once a second.
+   */
   quarantine(): boolean;
-  /** The pods of other rings, which are stripped even if `quarantine` is false. */
+  /** The pods of other rings. Their members are removed from gossip even if `quarantine` is false. */
   otherPods(): OtherPods;
   /** The pods of all rings, from which `otherPods` is derived. */
   readonly pods?: Pick<PodDirectory, 'watch'> | undefined;
-  /** How long a member or instance may look foreign before it causes a warning. A reload can change this too. */
+  /**
+   * How long a member or a hash ring instance may look foreign before it causes a warning. A configuration reload can
+   * change the result.
+   */
   graceMs(): number;
-  /** Whether the stage permits modifying frames. */
+  /** Whether the fence may modify frames at its current stage. */
   mayChange(): boolean;
-  /** The app's label, while the fence replaces it with the ring's. */
+  /** The app's own cluster label, if the fence is currently replacing it with the ring's cluster label. */
   replacedLabel(): Uint8Array | undefined;
   appDemands(): AppDemands;
   isAdmitted(address: string): boolean;
@@ -174,9 +183,9 @@ function openInspection(options: InspectionOptions, keys: GossipKeys) {
     proven: sentOwnLabelRecently,
     isLocal: (address, port) => port === own.port && own.has(address),
     isAppPort: appPortOf(mode, network, now),
-    // Two kinds of traffic bypass the fence whatever the settings are: the app's outbound connections in listen mode,
-    // and traffic that stays inside the network namespace. A user cannot fix that, so neither kind is reported as
-    // unfenced.
+    // Some traffic always bypasses the fence: traffic that stays inside the network namespace, and the app's outbound
+    // connections if the fence is in `listen` mode rather than `transparent` mode. No setting can change that, so this
+    // traffic is not reported as unfenced.
     isUnfenced: (address, port) =>
       mode.kind === 'transparent' && port !== mode.port && !mode.peerPorts.includes(port) && !own.has(address),
     quarantining: () => isQuarantining(options) && mayChange(),
@@ -191,7 +200,8 @@ function openInspection(options: InspectionOptions, keys: GossipKeys) {
     },
   });
   const fit = createKeyFit((mismatch) => onFault(mismatch ? KEYS_MISMATCH : KEYS_MATCH));
-  // In listen mode no thread writes to the queues, so only their first pages use memory.
+  // These queues are used only in `transparent` mode. In `listen` mode nothing writes to them, so only their first
+  // memory pages are allocated.
   const queues = createInspectionQueues();
   const inspection = createInspection({
     bytesPerSecond: config.inspectBytesPerSecond,
@@ -210,8 +220,8 @@ const KEYS_MATCH: Fault = {
 };
 
 /**
- * Returns a function that decrypts frames with the current keys, and reports each result to `keys` and `fit`. Undefined
- * without keys.
+ * Returns a function that decrypts frames with the current keys, or undefined if there are no keys. The function tells
+ * `keys` which key the app uses, and tells `fit` whether decryption succeeded.
  */
 function decrypterOf(keys: GossipKeys, fit: KeyFit, options: InspectionOptions): OpenFrame | undefined {
   const first = keys.keyring();
@@ -236,8 +246,9 @@ function decrypterOf(keys: GossipKeys, fit: KeyFit, options: InspectionOptions):
  */
 function sealLabelOf(source: FrameSource, { config, replacedLabel }: InspectionOptions): Uint8Array {
   const appLabel = replacedLabel();
-  // For a response, `source.label` is the label of the request, which the fence replaced before forwarding it. The
-  // responder used the replacement: a peer encrypts with the ring's label, and the app with its own.
+  // The fence replaces a request's label before it forwards the request. For a response, `source.label` is still the
+  // request's original label, but the responder encrypted with the new one. That is the ring's label if a peer
+  // responded, and the app's own label if the app responded.
   if (source.answer && appLabel !== undefined) return isFromPeer(source) ? config.label : appLabel;
   // A frame without a label header may still have been encrypted with the label: responses never have the header, and a
   // fence may have stripped it. So assume the ring's label.
@@ -245,13 +256,13 @@ function sealLabelOf(source: FrameSource, { config, replacedLabel }: InspectionO
 }
 
 /**
- * Keeps the quarantine set in sync with the quarantine rules of the gossip view. The set is undefined if there is no
- * gossip view, or nothing to strip.
+ * Maintains a QuarantineSet, the lookup table of what to remove from gossip. The set is rebuilt when the quarantine
+ * rules in `gossip` change. It is undefined if `gossip` is undefined, or if there is nothing to remove.
  */
 function keepQuarantineCurrent(gossip: GossipView | undefined, options: InspectionOptions) {
   let rules: QuarantineRules | undefined;
   let set: QuarantineSet | undefined;
-  /** Reads the view's rules. Returns whether they changed. */
+  /** Reads the latest quarantine rules from `gossip`. Returns whether they changed. */
   const sync = (): boolean => {
     const latest = isQuarantining(options) ? gossip?.quarantineRules(options.clock.now()) : undefined;
     if (latest === rules) return false;

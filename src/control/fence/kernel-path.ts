@@ -13,8 +13,8 @@ import type { FenceParts } from './parts.ts';
 import type { KernelPathState } from './state.ts';
 
 /**
- * The maximum age of the member table while the path is open. The app may forget a member 30 s after that member has
- * left, and the fence must see the leave before then.
+ * The maximum age of the member table while the kernel path is open. The app may forget a member 30 s after that member
+ * has left, and the fence must learn that the member left before then.
  */
 export const TABLE_EVERY_MS = 20_000;
 
@@ -29,7 +29,7 @@ export class KernelPath {
   #why: string | undefined = 'the fence has just started';
   #rejectedMs = 0;
   #stripped = 0;
-  /** When the next member table is due, or 0 while the path is closed. */
+  /** When the fence must next read the app's member table, or 0 while the kernel path is closed. */
   #tableDueMs = 0;
   /**
    * Whether the fence may have missed gossip: the kernel path has been open, and no member table has been read since it
@@ -56,8 +56,9 @@ export class KernelPath {
   }
 
   /**
-   * Opens or closes the kernel path. Call it every few seconds. While the fence is resting (scan-throttle.ts), an open
-   * path is re-evaluated only when the next table is due.
+   * Opens or closes the kernel path. Call it every few seconds. `isResting` means that the ring is healthy and
+   * unchanged (scan-throttle.ts). In that case, an open kernel path is re-evaluated only when the next member table is
+   * due, or when quarantine has removed something.
    */
   reconcile(isResting = false): void {
     const { config, rules } = this.#fence;

@@ -1,8 +1,8 @@
 /**
  * Computes the addresses for the kernel fallback (the nftables rules that forward gossip while a fence is down). The
- * fallback allows the addresses that DNS or the API server lists. It also allows `members`, the alive members from
- * gossip that are on the allowlist or have sent the ring's label. It blocks `foreigners`, the listed addresses that the
- * fence knows to be foreign.
+ * fallback allows the addresses that DNS or the API server lists, and this module adjusts that list in two ways.
+ * `members` adds the alive members from gossip that are on the allowlist or have sent the ring's label. `foreigners`
+ * blocks listed addresses that the fence knows to be foreign.
  */
 
 import type { PeerRecord } from '../../core/gossip/peers.ts';

@@ -29,9 +29,9 @@ export interface RingLeader {
   /** When the leader collected what `fencesAt` returns. */
   gatheredMs(): number;
   /**
-   * Returns labels that the local app might be using, as candidates for learning its label. First, the labels that the
-   * apps at the address are known to use. Second, the labels on joins that came from the ring's pods and that the
-   * fences at the address rejected.
+   * Returns cluster labels that the local app might be using. The fence uses them as candidates when it learns the
+   * app's label. The result starts with the labels that the apps at `address` are known to use. It continues with the
+   * labels of rejected joins: joins that the ring's pods sent, and that the fences at `address` rejected.
    */
   appLabelsAt(address: string): readonly Uint8Array[];
   /** The gateways on the nodes that have pods of the ring. The list is kept while the leader is down. */

@@ -1,10 +1,12 @@
 /**
  * A member can have several addresses: the one that it advertises, the one that it sends from, and the one that DNS or
- * the API server lists. Reports use this file to recognise one member under all of them. The allowlist, quarantine and
- * the safety checks do not. A listed address is linked to a member in one of two ways. The ring's fence at that address
- * may confirm the exact name, address and port that its app advertises. Or a recent ping or member table from that
- * address may name its sender. The second is weaker: it shows that the member is not split off from the ring, but not
- * that it is ours.
+ * the API server lists. Reports use this file to recognise a member at any of these addresses. The allowlist,
+ * quarantine and the safety checks do not use this file.
+ *
+ * Two kinds of evidence link a member to an address from DNS or the API server:
+ * - A fence of this ring at that address confirms the exact name, address and port that its app advertises.
+ * - A recent ping or member table from that address names the member as its sender. This evidence is weaker. It shows
+ *   that the member has not split off from the ring, but not that the member belongs to this ring.
  */
 import { instanceIds, type Tuple, tupleKey } from '../../core/gossip/gossip.ts';
 import type { KvInstance } from '../../core/gossip/instances.ts';
@@ -18,7 +20,10 @@ import { ownershipOf } from '../adoption/readiness/ownership.ts';
 import { type MissingMember, missingAmong } from '../identity/missing-members.ts';
 import type { FenceState } from './state.ts';
 
-/** How long gossip from a listed address counts as evidence of which member runs there. */
+/**
+ * Gossip from an address that DNS or the API server lists shows which member runs there. This evidence is valid for
+ * this long.
+ */
 const SENDER_VALID_MS = 600_000;
 
 /**
@@ -28,15 +33,16 @@ const SENDER_VALID_MS = 600_000;
 export interface MemberBehindNat extends Tuple {
   readonly listedAddress: string;
   /**
-   * Whether the ring's fence at the listed address confirms this. Otherwise the only evidence is the member's gossip
-   * from that address.
+   * Whether a fence of this ring at `listedAddress` confirms that the member runs there. If false, the only evidence is
+   * that the member has gossiped from that address.
    */
   readonly isConfirmed: boolean;
 }
 
 export class MemberAddresses {
   /**
-   * The listed addresses that belong to no alive member, even when all known addresses of each member are considered.
+   * The addresses that DNS or the API server lists, but that belong to no alive member. Every known address of a member
+   * counts, not just the one that it advertises.
    */
   readonly missing: readonly MissingMember[];
   readonly behindNat: readonly MemberBehindNat[];
@@ -61,7 +67,10 @@ export class MemberAddresses {
     return this.#behindNat.size === 0 ? undefined : this.#behindNat.get(tupleKey(member));
   }
 
-  /** Whether a member or an instance has the name of this fence's app, and one of its addresses. */
+  /**
+   * Whether `name` and `address` both belong to this fence's app. `name` is a member name or the ID of a hash ring
+   * instance.
+   */
   isApp(name: string, address: string): boolean {
     const { inspection, adoption } = this.#fence;
     const app = inspection.gossip?.app();
@@ -70,9 +79,9 @@ export class MemberAddresses {
   }
 
   /**
-   * Whether there is a harmless explanation for this name appearing at this address, so that it does not indicate
-   * another ring. Two conditions must hold. First, the member or instance with this name is known to have the address.
-   * Second, it is this fence's app, or it also has an allowed address.
+   * Whether it is harmless that `name` appears at `address`, and so not a sign of another ring. `name` identifies a
+   * member or a hash ring instance, which must be known to have that address. In addition, that member or instance must
+   * either be this fence's app or have an allowed address.
    */
   explains(name: string, address: string): boolean {
     if (this.isApp(name, address)) return true;
@@ -92,7 +101,10 @@ export class MemberAddresses {
     return this.#verifiedIds.has(id);
   }
 
-  /** Returns the running instances that the other members cannot reach at their registered address. */
+  /**
+   * Returns the running hash ring instances that have registered an address at which the other members cannot reach
+   * them.
+   */
   wrongInstances(instances: readonly KvInstance[], members: readonly Member[]): ReadonlySet<KvInstance> {
     const { adoption, context } = this.#fence;
     const elsewhere = members.filter((member) => isAliveOrSuspect(member) && !adoption.own.has(member.address));
@@ -138,9 +150,9 @@ export function membersBehindNat(
     const member = name === undefined ? undefined : gossip.member(name);
     if (member === undefined || !isAliveOrSuspect(member) || isHostLocal(member.address)) return [];
     const isConfirmed = formatEndpoint(member) === advertises;
-    // Gossip from `listedAddress` links its sender to that address only if the address that the sender advertises is
-    // not listed itself. Otherwise the sender's traffic is merely masqueraded as `listedAddress`, and the member that
-    // belongs there may still be missing.
+    // A member that gossips from `listedAddress` does not always run there. If DNS or the API server also lists the
+    // address that the member advertises, its traffic is merely masqueraded as `listedAddress`. The member that belongs
+    // at `listedAddress` may then still be missing.
     const isSender = sender !== undefined && tupleKey(sender) === tupleKey(member) && !listed.has(member.address);
     if (!isConfirmed && !isSender) return [];
     return { name: member.name, address: member.address, port: member.port, listedAddress, isConfirmed };

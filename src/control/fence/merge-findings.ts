@@ -1,4 +1,7 @@
-/** The merge alarms and warnings that users see. They come from the gossip view, without the known false positives. */
+/**
+ * The merge alarms and warnings that users see. The fence derives them from the gossip that it inspects, and this
+ * module removes the known false positives.
+ */
 import { hostOf } from '../../core/gossip/gossip.ts';
 import type { MergeAlarm } from '../../core/gossip/merge/alarms.ts';
 import type { MergeWarning } from '../../core/gossip/merge/warnings.ts';
@@ -27,20 +30,20 @@ export function mergeWarningsOf(fence: FenceState, nowMs: number): readonly Merg
   const isExplained = ({ kind, key, name, address, broughtBy, fromOtherRing }: MergeWarning): boolean => {
     const ip = hostOf(address) ?? '';
     if (addresses.isApp(name, ip)) return true;
-    // A name that does not match admit.names is suspicious at any address.
+    // If a name matches none of the patterns in the `admit.names` setting, keep the warning whatever the address is.
     if (outsideName(name)) return false;
     const isUnusable = isHostLocal(ip) || fence.adoption.own.has(ip) || ip === gossip.appAddress();
     if (kind === 'member') {
       if (gossip.member(name)?.mayHaveLeft) return true;
-      // A member that sends from an allowed address may still be foreign, because a node may masquerade it. So if
-      // another ring's member table introduced the member (`broughtBy`), more is needed: it must advertise an unusable
-      // address, or its fence must confirm it.
+      // A node may masquerade a foreign member's traffic, so an allowed source address does not prove that a member is
+      // ours. If the member first appeared in another ring's member table (`broughtBy`), require a second sign. Either
+      // the member advertises an unusable address, or the member's fence confirms its identity.
       return addresses.explains(name, ip) && (broughtBy === undefined || isUnusable || confirmed.has(name));
     }
     if (addresses.explains(name, ip) || isHostLocal(ip) || wrongIds.has(JSON.stringify([key, name]))) return true;
-    // An instance that has the ID of one of our verified members is that member's own, even at an unexpected address. A
-    // member overwrites its instance with every heartbeat, so a foreign address would not have lasted through the
-    // warning's grace period.
+    // If an instance has the ID of one of our verified members, it belongs to that member, even if its address is
+    // unexpected. The member overwrites its instance with every heartbeat. So if another ring had written the address,
+    // the member would have replaced it before the warning's grace period ended.
     return fromOtherRing !== true && addresses.isVerifiedMemberId(name);
   };
   return gossip.warnings(nowMs, { skips: isExplained });

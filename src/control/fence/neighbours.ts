@@ -1,4 +1,7 @@
-/** Connects the search for other rings' members (identity/neighbours.ts) to one fence's network and gossip view. */
+/**
+ * Sets up the search for other rings' members (identity/neighbours.ts) for one fence. The search uses that fence's
+ * network access and its view of the ring.
+ */
 import { Neighbours } from '../identity/neighbours.ts';
 import { pingAs } from '../probe/ping.ts';
 import { pushPull } from '../probe/push-pull.ts';
@@ -13,8 +16,8 @@ export function composeNeighbours(fence: FenceParts, { own }: FenceAdoption): Ne
   const { now, admission } = fence.context;
   const { port } = own;
   if (pods === undefined || hasAddress === undefined || gossip === undefined) return undefined;
-  // Another ring can only have met the app while the app had no fence. So its members are probed with what the app
-  // would send without a fence, which they are known to accept.
+  // Another ring can only have gossiped with the app while the app had no fence. So that ring is known to accept the
+  // app's unmodified traffic, and the probes imitate that traffic.
   const bare = () => unfencedConnection(fence, fence.app.transport() ?? 'native');
   return new Neighbours({
     ring: fence.config.cluster,

@@ -1,6 +1,6 @@
 /**
- * Decides how many members a fence probes, and how often. Normally it probes a few per round, but it probes all of them
- * while a step needs fresh responses.
+ * Decides how many members a fence probes, and how often. Normally the fence probes a few members per round. It probes
+ * all of them while a stage change needs fresh responses.
  */
 
 import { isBelow, type Stage } from '../../core/policy/stage.ts';
@@ -9,12 +9,15 @@ import { type StageMachine, stageAbove, whyImpossible } from '../adoption/stage-
 import type { FenceParts } from './parts.ts';
 
 /**
- * How many members are probed within one `probeInterval`: normally, and at most. In a larger ring a round takes longer,
- * instead of using more CPU.
+ * The usual and the maximum number of members that are probed within one `probeInterval`. If a ring has more than `max`
+ * members, a round takes longer instead of using more CPU.
  */
 export const MEMBERS_PER_INTERVAL = { usual: 2, max: 1_000 } as const;
 
-/** While the fence is resting (scan-throttle.ts), a round starts at most once per this many `probeInterval`s. */
+/**
+ * A fence does less work while its ring is healthy and unchanged (scan-throttle.ts). Its rounds of probes then start at
+ * least this many `probeInterval`s apart.
+ */
 export const REST_FACTOR = 3;
 
 /**
@@ -24,13 +27,16 @@ export const REST_FACTOR = 3;
 export const REQUEST_ROUNDS = 12;
 
 /**
- * Limits the probing while the leader waits to advance the ring, which another node may block for days. The fence
- * probes all members in every round only during the first `period` of that wait. After that, it does so only for the
- * first `asking` milliseconds of each period.
+ * The leader may wait for days to advance the ring, because another node can block the change. These times limit the
+ * probing during that wait. For the first 20 minutes (`period`), the fence probes all members in every round. After
+ * that, it does so for only 2 minutes (`asking`) in every 20.
  */
 export const WAITING_MS = { period: 20 * 60_000, asking: 2 * 60_000 } as const;
 
-/** Whether `auto` or the ring's spec asks for a higher stage that the fence is able to enter. */
+/**
+ * Whether the fence should move to a higher stage, and is able to. It should if its target stage is higher or, without
+ * a target, if it advances automatically (`auto`).
+ */
 export function isAdvancing(
   { config, ring }: Pick<FenceParts, 'config' | 'ring'>,
   machine: Pick<StageMachine, 'stage' | 'auto' | 'isManuallyLowered'>,
@@ -57,7 +63,9 @@ export interface PaceSources {
   stage(): Stage;
   members(): number;
   isResting(): boolean;
-  /** Whether the leader wants the next step, and the cached responses show no objection to it. */
+  /**
+   * Whether the leader wants to advance the ring to the next stage, and nothing in the cached responses blocks that.
+   */
   isStepAwaited(): boolean;
 }
 
@@ -65,8 +73,9 @@ export class Pace {
   readonly #sources: PaceSources;
   #request: { readonly from: Stage; readonly untilMs: number } | undefined;
   /**
-   * The total time spent waiting for the step from this stage. Pod restarts can interrupt the wait. The total survives
-   * such interruptions, so that the first `WAITING_MS.period` does not start again each time.
+   * The total time that the fence has waited to advance from the stage `from`. Pod restarts can interrupt the wait, but
+   * do not reset the total. Otherwise the fence would probe all members for a whole `WAITING_MS.period` again after
+   * each restart.
    */
   #awaited: { readonly from: Stage; readonly totalMs: number; readonly checkedMs: number } | undefined;
 
@@ -79,8 +88,8 @@ export class Pace {
     this.#sources.probeIntervalMs * Math.max(1, this.#sources.members() / MEMBERS_PER_INTERVAL.max);
 
   /**
-   * How long a response stays valid. This is long enough for every member to be probed again, even while the fence is
-   * resting. Taking a step requires more recent responses.
+   * How long a response stays valid. This is long enough to probe every member again, even at the slower pace of a
+   * healthy ring. A stage change requires more recent responses.
    */
   readonly responseTtlMs = (): number =>
     answerLifeMs(this.intervalMs()) + (REST_FACTOR + 2) * this.#sources.members() * this.#sources.probeIntervalMs;
@@ -101,8 +110,8 @@ export class Pace {
   /** Records that a stage change was requested at this fence. */
   noteRequest(): void {
     const { now, stage, settleMs } = this.#sources;
-    // Keep probing all members until the request's retry. After a refusal, auto waits up to 1.5 times `settleMs` before
-    // it retries.
+    // Keep probing all members until the request is retried. If the request is refused, a fence in `auto` mode retries
+    // it within 1.5 times `settleMs`.
     this.#request = { from: stage(), untilMs: now() + Math.max(REQUEST_ROUNDS * this.intervalMs(), 2 * settleMs) };
   }
 
@@ -114,7 +123,8 @@ export class Pace {
     const totalMs = last?.from === from ? last.totalMs + (isAwaited ? nowMs - last.checkedMs : 0) : 0;
     this.#awaited = { from, totalMs, checkedMs: nowMs };
     if (this.#request?.from === from && nowMs < this.#request.untilMs) return true;
-    // The step needs fresh responses on all nodes at once, so all nodes align their periods to the time of day.
+    // A stage change needs fresh responses on all nodes at once. So use the time of day, which makes all nodes probe
+    // during the same minutes.
     const isTime = nowMs % WAITING_MS.period < Math.max(WAITING_MS.asking, 3 * this.intervalMs());
     return isAwaited && (isTime || totalMs < WAITING_MS.period);
   }

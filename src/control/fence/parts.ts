@@ -34,8 +34,8 @@ export interface FenceRing {
   readonly answers: SharedAnswers;
   readonly leader: RingLeader;
   /**
-   * Returns the position, in the ring's sequence of `ringfence stage` commands, of the last command that this process
-   * knows of.
+   * A ring's `ringfence stage` commands are numbered in order. Returns the number and time of the latest command that
+   * this process knows of.
    */
   lastOrder(): StepOrder;
 }
@@ -78,7 +78,9 @@ export interface FenceEnv {
   readonly foundRunning?: boolean;
   /** At a gateway: the UID of the app's pod. */
   readonly podUid?: string;
-  /** The startup facts for the app's fences, by ring. */
+  /**
+   * The data that each of the app's fences starts with, such as the state of the fence that it replaces. Keyed by ring.
+   */
   readonly starts?: ReadonlyMap<string, FenceStart>;
 }
 
@@ -87,18 +89,21 @@ export type AppContact = Omit<Contact, 'atMs'>;
 
 /** The app behind a fence (app.ts). */
 export interface App {
-  /** The configured transport, or else the one seen in gossip. */
+  /**
+   * Returns the app's gossip transport, such as `native` or `dskit`. If none is configured, returns the transport that
+   * the fence has seen in gossip.
+   */
   transport(): Contact['transport'] | undefined;
   /**
-   * Requests the app's member table. The result is never cached, and is not fed into the gossip view. Rejects if the
-   * network namespace has disappeared.
+   * Requests the app's member table. The result is never cached, and does not update the fence's own list of members.
+   * Rejects if the network namespace has disappeared.
    */
   table(contact: AppContact): Promise<PushPullAnswer>;
   /** Like `table`, but the push/pull also sends `rows` to the app. */
   pushRows(contact: AppContact, rows: readonly PushPullNode[], readsInstances?: boolean): Promise<PushPullAnswer>;
   /**
-   * Reads the app's member table into the gossip view. Concurrent calls share one request. Resolves to whether it
-   * succeeded. Never rejects.
+   * Requests the app's member table, and updates the fence's own list of members from it. Concurrent calls share one
+   * request. Resolves to true on success. Never rejects.
    */
   refreshView(): Promise<boolean>;
 }
@@ -108,35 +113,39 @@ export interface LearnedModes {
   /** Undefined until the app has revealed its label. Always undefined if the fence does not learn labels. */
   readonly learned: LearnedLabel | undefined;
   /**
-   * Returns the label modes (which frames carry the label) for a configuration. The result is the identical object
-   * until the modes change.
+   * Returns the label modes for a configuration. They say which frames carry the cluster label. Calls return the same
+   * object instance until the modes change.
    */
   of(config: FenceConfig): AppModes;
-  /** Updates the learned label modes for a new stage. Must be called before that stage is applied to the rules. */
+  /**
+   * Updates what the fence has learned about which of the app's frames carry the cluster label, to match a new stage.
+   * Call this before you apply that stage to the rules.
+   */
   enter(stage: Stage): void;
   /**
-   * Checks with the app whether the label seen on an outbound frame is its own. Resolves once the result is in effect.
-   * Never rejects.
+   * Checks whether the app really uses a cluster label that was seen on an outbound frame. Resolves once the fence has
+   * applied the result. Never rejects.
    */
   verifyLabel(label: Uint8Array, contact: AppContact): Promise<void>;
 }
 
 /**
- * The view of a fence that its components get. `path` does not exist yet while the fence is still creating the
- * components.
+ * The parts of a fence that its components can use. `path` does not exist until the fence has created the components.
  */
 export interface FenceParts {
   readonly ring: FenceRing;
   readonly env: FenceEnv;
-  /** The configuration in effect. */
+  /** The configuration that the fence currently uses. */
   readonly config: FenceConfig;
   /**
-   * The configuration that `reconfigure` is currently applying, or else `config`. A new stage is checked against this
-   * configuration's label modes and its highest supported stage.
+   * While `reconfigure` runs, this is the new configuration. Otherwise it is `config`. The fence checks a new stage
+   * against two things in this configuration: which frames carry the cluster label, and the highest supported stage.
    */
   readonly incoming: FenceConfig;
   readonly firstStage: FirstStage;
-  /** Which frames carry the label: the configured label modes, combined with those learned from the app. */
+  /**
+   * Which frames carry the cluster label. This combines the configuration with what the fence has learned from the app.
+   */
   readonly labelModes: AppModes;
   readonly appLabel: LearnedModes;
   readonly app: App;

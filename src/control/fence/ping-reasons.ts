@@ -14,22 +14,27 @@ export function reasonsToPing({ address, changedMs, fence }: Evidence, { stage, 
   return [stage, changedMs, fence?.outcome === 'fence' && fence.stage, lacksMarks].join();
 }
 
-/** The fraction of memory.window after which a member is pinged to renew the proof that it sends the label. */
+/**
+ * A labelled frame proves for the duration of `memory.window` that a member sends the cluster label. After this
+ * fraction of that time, the fence pings the member to get a new labelled frame.
+ */
 const PROOF_RENEWED_AFTER = 0.5;
 
 /**
- * Whether the fence should ping the member because the member's last labelled frame is getting old. That matters in two
- * cases: the label is the only proof that the member is ours, or it will soon be the only reason to allow the member.
+ * Whether the fence should ping the member because the member's last labelled frame is getting old. The age of that
+ * frame matters in two cases:
+ * - The cluster label is the only proof that the member is ours.
+ * - The cluster label will soon be the only reason to allow the member.
  */
 export function isProofExpiring(
   { ownMs, probe, fence, leaving }: Evidence,
   { nowMs, windowMs, stage, labelModes }: Situation,
 ): boolean {
-  // A recent labelled frame from every member is needed for the step to `enforce`, and for the reports about a ring
-  // whose apps set the label.
+  // Advancing to `enforce` requires a recent labelled frame from every member. If the apps set the cluster label
+  // themselves, the reports about the ring need those frames too.
   const isDemanded = stage === 'label' || labelModes.sends === 'own' || labelModes.wire === 'own';
   const matters = isDemanded || (ownMs > 0 && (leaving || fence?.outcome !== 'fence'));
-  // Only the response to a UDP ping carries a label. So a member that has never been pinged over UDP is not pinged for
-  // this reason.
+  // Only the response to a UDP ping carries a cluster label. So return false for a member that has never been pinged
+  // over UDP.
   return matters && nowMs - Math.max(ownMs, probe?.packet?.askedMs ?? nowMs) > PROOF_RENEWED_AFTER * windowMs;
 }

@@ -25,7 +25,7 @@ export interface Probes {
   /** `pinger` and `queryAdmin` are for one-off probes. */
   readonly pinger: Pinger;
   queryAdmin(address: string): Promise<AdminAnswer>;
-  /** Probes the members and their fences again, before a step. Has a timeout and never rejects. */
+  /** Probes the members and their fences again, before a stage change. Has a timeout and never rejects. */
   refresh(): Promise<void>;
 }
 
@@ -97,9 +97,10 @@ export function createProbes(
     stageSinceMs,
     ask: queryAdmin,
     leader: ring.leader,
-    // Whether to query other fences with the short timeout. The app's frames are buffered during these queries. If a
-    // NetworkPolicy blocks the admin port, the queries time out, and meanwhile the other members start to suspect a
-    // running app. Right after installation no other fence could respond anyway, so a long timeout gains nothing.
+    // Whether to query other fences with the short timeout. The fence buffers the app's frames during these queries. If
+    // a NetworkPolicy blocks the admin port, the queries last until the timeout. If the app was already running, the
+    // other members start to suspect it during that wait. Right after Ringfence is installed, no other fence can
+    // respond anyway, so a long timeout gains nothing.
     isHurried: () => fence.env.foundRunning === true && ring.leader.isNew(),
     share,
     shareFresh: ring.answers.recent(settingsKey, () => Math.min(RECHECK.freshMs, clock.now() - stageSinceMs())),

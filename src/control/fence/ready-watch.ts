@@ -1,18 +1,20 @@
 /**
- * Tracks since when the app has been listening and its traffic has been passing through the fence. Only during that
- * time does the app's silence show that it is a single-member ring.
+ * Tracks how long the app has been ready, which means that it is listening and its traffic passes through the fence. An
+ * app that sends no gossip may be the only member of its ring. The fence can conclude that only from time in which the
+ * app was ready.
  */
 import type { FenceParts } from './parts.ts';
 
 /**
- * How long the result of a check stays valid. A longer gap between checks means that the process was frozen, and the
- * data path may not have reported that downtime yet.
+ * How long the result of a readiness check stays valid. A longer gap between two checks means that the process was
+ * frozen. The data path may not have reported that downtime yet.
  */
 export const CHECK_VALID_MS = 10_000;
 
 export interface ReadyWatch {
   /**
-   * Returns since when the app has been listening and its traffic has been passing through the fence, or 0 if unknown.
+   * Returns the time at which the app became ready, or 0 if unknown. The app is ready while it is listening and its
+   * traffic passes through the fence.
    */
   sinceMs(): number;
   /**

@@ -22,12 +22,13 @@ export function admissionSettings({
 }
 
 /**
- * Returns the stage change that the configuration `next` requires, if any. There are two reasons for a change: `next`
- * specifies a different stage than `before`, or the label modes of `next` rule out the current stage.
+ * Returns the stage change that the configuration `next` requires, if any. There are two reasons for a change. `next`
+ * may specify a different stage than `before`. Or its label modes (which labels the app sends and accepts) may make the
+ * current stage impossible.
  */
 function stageRequestFor(next: FenceConfig, before: FenceConfig, machine: StageMachine): StageRequest | undefined {
   const isNamed = next.stage !== before.stage && next.stage !== undefined;
-  // A fence that is still starting has no stage yet that could be ruled out.
+  // A fence that is still starting has no stage yet, so the new settings cannot conflict with its stage.
   if (machine.starting() && !isNamed) return undefined;
   const stage = nearestPossible(isNamed ? next.stage : machine.stage(), next);
   if (!isNamed && stage === machine.stage()) return undefined;
@@ -36,12 +37,15 @@ function stageRequestFor(next: FenceConfig, before: FenceConfig, machine: StageM
 
 /**
  * If the fence refuses a configured stage, that stage is requested again later. In the meantime, someone may have
- * lowered the stage manually. This class prevents the retry from undoing that step down.
+ * lowered the stage manually. This class prevents the retry from raising the stage again.
  */
 export class PendingStage {
   #pending: { readonly stage: Stage; readonly manualStep: ManualStep | undefined } | undefined;
 
-  /** Returns the stage change that `next` requires, unless a later manual step down overrides it. */
+  /**
+   * Returns the stage change that `next` requires. Ignores the stage in `next` if someone has manually lowered the
+   * stage since that stage was first requested.
+   */
   requestFor(next: FenceConfig, before: FenceConfig, machine: StageMachine): StageRequest | undefined {
     const { stage } = next;
     if (stage === undefined || stage === before.stage) this.#pending = undefined;
@@ -61,8 +65,8 @@ interface FenceChange {
 }
 
 /**
- * Applies new configurations to several fences, or returns why that has to wait. The allowlists are always updated. The
- * other settings change only if every fence can enter its new stage.
+ * Applies new configurations to several fences. The allowlists are always updated. The other settings change only if
+ * every fence can enter its new stage. If a fence cannot do so yet, returns the reason.
  */
 export async function reconfigureAll(changes: readonly FenceChange[]): Promise<string | undefined> {
   const refusals: string[] = [];

@@ -70,8 +70,8 @@ export function composeRepairs(fence: FenceParts, adoption: FenceAdoption, watch
   };
   const lateJoins = createJoinRetries({
     port,
-    // At `observe` the fence must not affect the ring, so it retries only the joins that a fence is known to have
-    // blocked, for example at a higher stage.
+    // At `observe` this fence must not affect the ring. So it retries a join only if Ringfence is known to have blocked
+    // that join, for example at a higher stage.
     listed: () => [
       ...lostJoins().map(({ address }) => address),
       ...(machine.stage() === 'observe' ? [] : admission.listed()),
@@ -88,9 +88,9 @@ export function composeRepairs(fence: FenceParts, adoption: FenceAdoption, watch
         watch().noteJoined(address);
       },
       all(nowMs) {
-        // Renew the failed join of every member that is cut off, so that it is still retried when the cut-off ends,
-        // which may be days later. A member that lost its fence had no failed join, but it will not join again by
-        // itself either. So one is recorded for it, once there is lasting proof that it is ours.
+        // A member may stay cut off for days. Keep the record of its failed join from expiring, so that the join is
+        // still retried afterwards. A member that lost its fence has no failed join, but it will not rejoin by itself
+        // either. So record a failed join for that member too, once it has been proven to be ours for long enough.
         for (const { address, hasLastingProof } of cutOffs())
           openJoins.renew(address, nowMs, hasLastingProof ? fence.app.transport() : undefined);
         return openJoins.all(nowMs);
@@ -113,8 +113,8 @@ export function composeRepairs(fence: FenceParts, adoption: FenceAdoption, watch
   const removal = createForeignRemoval({
     clock,
     async toApp(contact, rows) {
-      // Record the app's dskit instances from this response. The app's own push/pulls would also reveal any foreign
-      // instances, but for minutes the app may push/pull only with dead and foreign members.
+      // Record the app's hash ring instances from this response. The app's own push/pulls would also reveal any foreign
+      // instances. However, the app might pick only dead and foreign members for its push/pulls for several minutes.
       const answer = await toApp(contact, rows);
       if (answer.outcome === 'table') gossip.appInstances(answer.instances ?? [], context.now());
       return answer;

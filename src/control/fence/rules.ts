@@ -18,7 +18,10 @@ export interface RulesChange {
   readonly starting?: boolean;
   readonly admission?: AdmissionRules;
   readonly addresses?: KnownAddresses;
-  /** A change of the stage or the policy closes the kernel path until it is evaluated again. */
+  /**
+   * If this field is omitted, changing the stage or the policy closes the kernel path. It stays closed until the fence
+   * next checks whether to open it.
+   */
   readonly isKernelPathOpen?: boolean;
   readonly policy?: Partial<Omit<PolicySettings, 'stage'>>;
 }
@@ -29,7 +32,7 @@ export function policyOf(
   modes: AppModes,
 ): Omit<PolicySettings, 'stage'> {
   const { pushPullNodes, userStateBytes, decompressedBytes } = streams.limits;
-  // A rule change keeps omitted fields, so the optional ones are reset explicitly.
+  // When the rules change, an omitted field keeps its old value. So reset the optional fields explicitly.
   const labelModes = { learnsLabel: undefined, appLabel: undefined, takesAny: undefined, ...modes };
   const shieldLimits = { pushPullNodes, userStateBytes, decompressedBytes };
   return { ...labelModes, secondLabel, isLabelShared, unterminatedTls, shield, shieldLimits };
@@ -63,7 +66,7 @@ export class FenceRuleSet {
     return this.#admission;
   }
 
-  /** Takes effect with the next frame of this thread. */
+  /** Changes the rules. The change applies from the next frame that this thread handles. */
   change(change: RulesChange): void {
     const before = this.#current;
     const { stage, admission, starting, addresses = before.addresses } = change;

@@ -1,18 +1,27 @@
 /**
- * Decides when a fence may rest, which means scanning its tables less often. A scan reads all tables, and its cost
- * grows with the ring. So a fence rests while its ring is healthy and nothing changes. No I/O.
+ * Decides when a fence may scan its gossip state less often. The code calls this resting. A scan reads all of the
+ * fence's tables, so its cost grows with the ring. The fence therefore scans less often while its ring is healthy and
+ * nothing changes. No I/O.
  *
- * A change ends the rest by the next tick: a member or dskit instance that appears, moves or changes state, a rejected
- * frame, a foreign or changed label, a different response from a member, or new settings or addresses. A fence does not
- * rest while a step is wanted, while a member is suspect, missing, leaving or foreign, while it cannot read the gossip,
- * or in a single-member ring.
+ * The fence returns to the normal rate by the next tick after any of these changes:
+ * - A member or hash ring instance appears, moves or changes state.
+ * - The fence rejects a frame, or sees a foreign or changed label.
+ * - A member responds differently than before.
+ * - The settings or addresses change.
+ *
+ * The fence always scans at the normal rate in these cases:
+ * - A stage change is pending.
+ * - A member is suspect, missing, leaving or foreign.
+ * - The fence cannot read the gossip.
+ * - The ring has only one member.
  */
 
 import { isForeignMember } from '../adoption/readiness/ownership.ts';
 import { knowsMembers, type Situation, whyUnreadable } from '../adoption/readiness/situation.ts';
 
 /**
- * How long nothing must change before a fence rests. It is also the time between two scans while the fence is resting.
+ * After this long without a change, the fence scans less often. This is also the interval between those less frequent
+ * scans.
  */
 export const RESTING_SCAN_INTERVAL_MS = 30_000;
 
@@ -21,11 +30,11 @@ const WINDOW_MIN_MS = 10 * RESTING_SCAN_INTERVAL_MS;
 export interface ScanThrottleSources {
   now(): number;
   /**
-   * The setting memory.window. A fence with a short window never rests, because its evidence could expire between two
-   * scans without any change that would end the rest.
+   * The setting memory.window. With a short window, the fence always scans at the normal rate. Otherwise its evidence
+   * could expire between two scans, and no change would trigger an earlier scan.
    */
   readonly windowMs: number;
-  /** Returns values that are cheap to read. A change in any of them ends the rest. */
+  /** Returns values that are cheap to read. If any of them changes, the fence scans at the normal rate again. */
   watchedValues(): readonly unknown[];
   /** Whether something is in progress that needs attention even if nothing changes. Must be cheap to call. */
   isBusy(): boolean;
@@ -55,7 +64,7 @@ export class ScanThrottle {
     return this.#isResting;
   };
 
-  /** Call it every few seconds, and scan the tables if it returns true. */
+  /** Returns whether the fence should scan its gossip state now. Call this every few seconds. */
   beginScan(): boolean {
     const { now, windowMs, isHealthy } = this.#sources;
     this.#detectChanges();
@@ -73,8 +82,8 @@ export class ScanThrottle {
 }
 
 /**
- * Whether the fence can read its ring's gossip, every listed address has an alive member, and no member is suspect,
- * leaving, foreign or missing from the allowlist.
+ * Whether the ring is healthy. The fence must be able to read the gossip. Every address that DNS or the API server
+ * lists must have an alive member. No member may be suspect, leaving, foreign or missing from the allowlist.
  */
 export function isRingHealthy(situation: Situation): boolean {
   const alive = situation.evidence.filter(({ state }) => state === 'alive');

@@ -1,6 +1,6 @@
 /**
- * The view of a fence that its ring, the metrics and the admin API use. Its values are live. It is read-only, except
- * for stage requests and `rejoin`.
+ * The interface through which the ring's code, the metrics and the admin API read a fence. It always gives current
+ * values. It is read-only, except for stage requests and `rejoin`.
  */
 
 import type { Clock } from '../../base/process/clock.ts';
@@ -60,7 +60,7 @@ export interface FenceState {
     DataPath,
     'engine' | 'counts' | 'appUp' | 'bypassDropped' | 'whyTaken' | 'absences' | 'floodGuard'
   >;
-  /** Why this engine was chosen, in one line. */
+  /** Why the fence chose its engine (the `portable` or `linux` implementation of the data path), in one line. */
   readonly engineReason: string;
   readonly rejections: Omit<RecentRejections, 'note' | 'excerpt'>;
   readonly inspection: {
@@ -84,7 +84,10 @@ export interface FenceState {
     readonly machine: StageMachine;
     readonly admission: Pick<FenceAdmission, 'sources' | 'expected' | 'namedBy'>;
     readonly evidence: AdoptionEvidence;
-    /** The listed addresses that have no alive member. Empty while the app's members are unknown. */
+    /**
+     * The addresses that DNS or the API server lists, but that have no alive member. Empty while the fence does not
+     * know the app's member list.
+     */
     missing(): readonly MissingMember[];
     /** The running members that do not accept the app's connections. */
     unreachable(): readonly UnreachableMember[];
@@ -94,8 +97,8 @@ export interface FenceState {
     /** The members that a fence is cutting off from the ring. This can include the app itself. */
     cutOffs(): readonly CutOff[];
     /**
-     * Repeats the query to each member's fence that last reported a different stage than ours. Resolves to whether
-     * there was such a fence. Never rejects.
+     * Finds the other members' fences whose last reported stage differs from ours, and queries them again. Resolves to
+     * true if there was at least one. Never rejects.
      */
     recheckFences(): Promise<boolean>;
     /** When a member was last known to be cut off, or 0 if never. */
@@ -119,7 +122,8 @@ export interface KernelPathState {
 }
 
 /**
- * The facts about the ring's other members, and what they mean for each stage. The data is at most about a second old.
+ * The facts about the ring's other members, and whether those facts make each stage safe to enter. The data is at most
+ * about a second old.
  */
 export interface AdoptionEvidence {
   situation(): Situation;
@@ -130,9 +134,11 @@ export interface AdoptionEvidence {
   labelRegressions(): readonly LabelRegression[];
   /** The addresses that have left DNS but that the app still sends to, most recent first. */
   staleDestinations(): readonly StaleDestination[];
-  /** How many addresses are known to have several members behind them. */
+  /** How many addresses are known to be shared by several members. */
   ambiguous(): number;
-  /** Whether the step looks safe only because of responses that are too old to act on. */
+  /**
+   * Whether the stage change looks safe only because the fence relies on probe responses that are too old to act on.
+   */
   needsFreshAnswers(step: Step): boolean;
   /** Whether the fence could be removed without affecting gossip. */
   removable(): Removable;
@@ -144,10 +150,12 @@ export function guardsOutbound({ mode }: FenceConfig): boolean {
 }
 
 /**
- * Returns the cluster label that a sidecar proposes for its ring, in hex: the app's label, or the ring's name if the
- * app sets no label. Returns null until the app has revealed its label, and undefined if the fence makes no proposal. A
- * fence with `admit.cidrs` makes none, because the apps of two rings may have the same label, and a CIDR cannot tell
- * those rings apart. Only a list of members can.
+ * Returns the cluster label that a sidecar proposes for its ring, in hex. This is the app's label, or the ring's name
+ * if the app sets no label. Returns null until the app has revealed its label. Returns undefined if the fence proposes
+ * no label.
+ *
+ * The apps of two rings may have the same label. A list of members can tell those rings apart, but a CIDR cannot. So a
+ * fence with `admit.cidrs` proposes no label.
  */
 export function wantedLabelOf({ config, app: { learned } }: FenceState): string | null | undefined {
   const { takesAppLabel, learnedModes, sources, cidrs, cluster } = config;
@@ -182,8 +190,9 @@ export function bypassOf({ config: { mode }, context, inspection }: PortFacts): 
 }
 
 /**
- * Returns notes about the ports on which gossip bypasses the fence, and how to fix each. They cover the app's own port,
- * and the members and Services that it dials. Empty if there are none.
+ * Returns notes about the ports on which gossip bypasses the fence. Each note says how to fix the problem. The notes
+ * cover the app's own port, and the ports of the members and Services that the app dials. Empty if there is no such
+ * port.
  */
 export function otherPortsNote(fence: PortFacts): string[] {
   const {
@@ -217,7 +226,8 @@ export function readyToAdvance(fence: FenceState, to = nextStage(fence)): boolea
 }
 
 /**
- * Returns the record of each peer. `ambiguous` is also set if only gossip shows that several members share the address.
+ * Returns the record of each peer. If gossip shows that several members share an address, this function sets
+ * `ambiguous`, even if the peer table has not set it.
  */
 export function peerRecords({ context }: Pick<FenceState, 'context'>, nowMs: number, only?: 'addresses'): PeerRecord[] {
   const admission = context.admission();
@@ -238,8 +248,8 @@ export function labelledSenders(
 }
 
 /**
- * Returns the addresses that sent a foreign label within memory.window. It uses both the rejected frames and `records`,
- * which are kept at every stage.
+ * Returns the addresses that sent another ring's cluster label within memory.window. It looks at the rejected frames
+ * and also at the peer records, because the fence keeps peer records at every stage.
  */
 export function foreignAddresses(
   { config, rejections }: Pick<FenceState, 'config' | 'rejections'>,

@@ -1,7 +1,7 @@
 /**
  * Detects that the app has never opened its gossip port, and keeps the fence at its ring's stage during that time.
- * Without gossip the fence has no evidence for checking steps, but it must be at the right stage if the app starts to
- * gossip later.
+ * Without gossip, the fence cannot check whether a stage change is safe. But it must already be at the right stage if
+ * the app starts to gossip later.
  */
 import type { Clock } from '../../base/process/clock.ts';
 import { lowestOf, type Stage } from '../../core/policy/stage.ts';
@@ -21,9 +21,8 @@ import type { FenceParts } from './parts.ts';
 export const START_WITHIN_MS = 30_000;
 
 /**
- * A stage change from one of these origins is made across the whole ring, but the other fences may report their new
- * stage a little later. So after such a change this fence waits before it follows them, or it would go back to the old
- * stage.
+ * Stage changes from these sources apply to the whole ring. The other fences may report their new stage a little late.
+ * So after such a change, this fence waits before it copies their stage. Otherwise it would go back to the old stage.
  */
 const RING_WIDE_ORIGINS: readonly StageOrigin[] = ['api', 'ring', 'config'];
 
@@ -45,8 +44,8 @@ export class UnusedPort {
   #wasUnused = false;
 
   /**
-   * `before` is the ring data from the state file. Earlier Ringfence releases did not store `appPort`, so a stored app
-   * label also counts as evidence that the port was used.
+   * `before` is the ring data from the state file. Earlier Ringfence releases did not store `appPort`. So the port also
+   * counts as used if the file holds a cluster label that was learned from the app.
    */
   constructor(fence: UnusedPortFence, machine: Machine, fleet: Pick<Fleet, 'gossipingStages'>, before: RingMemory) {
     this.#fence = fence;
@@ -83,15 +82,15 @@ export class UnusedPort {
   }
 
   /**
-   * Whether the port is unused, and the app could join its ring at any time: its fence is still starting, or is within
-   * one stage of the ring's other fences.
+   * Whether the app has not opened its gossip port, but could join its ring at any time. The app could join if its
+   * fence is still starting, or is at most one stage away from the ring's other fences.
    */
   isIdle(): boolean {
     if (!this.isUnused()) return false;
     return this.#machine.starting() || this.ringStages().every((one) => isWithinOneStage(one, this.#machine.stage()));
   }
 
-  /** The stages of the ring's other fences whose apps gossip. */
+  /** Returns the stages of the other fences in the ring. A fence is included only if its app gossips. */
   ringStages(): readonly Stage[] {
     return this.#fleet.gossipingStages();
   }
@@ -113,9 +112,9 @@ export class UnusedPort {
     if (stages.length === 0 || config.stage !== undefined) return undefined;
     const isRecent = env.clock.now() - this.#machine.sinceMs() < answerLifeMs(config.adoption.probeIntervalMs);
     if (isRecent && RING_WIDE_ORIGINS.includes(this.#machine.origin())) return undefined;
-    // While the ring changes stage, its fences are at two different stages. This fence stays where it is if that is
-    // either of them. Always following the lower or the higher one would undo the step that the leader has just made
-    // here.
+    // While the ring changes stage, some fences are at the old stage and some at the new one. If this fence is at one
+    // of those two stages, it stays there. If it always took the lower stage, or always the higher one, it would undo a
+    // change that the leader has just made to this fence.
     if (!this.#machine.starting() && stages.includes(this.#machine.stage())) return undefined;
     return nearestPossible(lowestOf([...stages, config.ownStage]) as Stage, config);
   }

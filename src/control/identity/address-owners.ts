@@ -14,8 +14,8 @@ import type { ProbeTarget } from '../probe/prober.ts';
 import { createSingleFlight } from '../probe/shared-answers.ts';
 
 /**
- * The maximum number of addresses with an unresponsive member that are tracked. A ring of thousands has hundreds of
- * them after a rolling restart.
+ * The fence tracks at most this many addresses at which a member has stopped responding. A ring with thousands of
+ * members has hundreds of such addresses after a rolling restart.
  */
 const CHANGED_MAX = 4_096;
 /** How stale a DNS response can be because of caching (CoreDNS: 30 s). */
@@ -26,16 +26,16 @@ export interface AddressOwnersOptions {
   /** Returns the members that gossip lists at the address, whether alive or gone. */
   at(address: string): readonly ProbeTarget[];
   /**
-   * Whether an idle pod had the address recently. Gossip lists no member there, so only the pod's fence can prove that
-   * the pod still has it.
+   * Whether the address recently belonged to an idle pod, which is a pod that does not use its gossip port. Gossip
+   * lists no member there, so only the pod's fence can prove that the pod still has the address.
    */
   wasIdle(address: string): boolean;
   readonly probeIdentity: IdentityProbe;
   /** When the address last sent our label, or 0 if never. */
   ownLabelMs(address: string): number;
   /**
-   * Whether both of these hold: DNS has responded since `sinceMs`, and the address is on the allowlist in its own
-   * right, not just for the grace period after it left DNS.
+   * Whether the address is on the allowlist, and DNS has responded since `sinceMs`. An address that has disappeared
+   * from DNS does not count, although it stays on the allowlist for a grace period.
    */
   isAllowlisted(address: string, sinceMs: number): boolean;
   /** Called with every address that may have a new owner. */
@@ -50,7 +50,7 @@ interface AddressOwners {
 export function createAddressOwners(options: AddressOwnersOptions): AddressOwners {
   const { clock } = options;
   const share = createSingleFlight<void>();
-  /** For each address, since when no member has responded there. */
+  /** Maps each address to the time since which no member has responded there. */
   const silent = new Map<string, number>();
   const changed = new Set<string>();
 
@@ -69,14 +69,14 @@ export function createAddressOwners(options: AddressOwnersOptions): AddressOwner
     if (isNew) options.onChange([...changed]);
   };
 
-  /** `isKnown` is whether a member or an idle pod is known at the address. */
+  /** `isKnown` is true if the address is known to belong to a member, or to a pod that does not use its gossip port. */
   const applyOutcome = (address: string, found: IdentityOutcome, isKnown: boolean, askedMs: number): void => {
     // If no response arrives in time, assume that the address has a new owner. That is the safer mistake: a member that
     // misses a broadcast catches up with the next push/pull, but a merge is permanent. If the fence cannot probe at
     // all, the state of the address does not change.
     if (found === 'unable' && !silent.has(address)) return;
-    // `sinceMs` is since when the member has been silent. It restarts while nothing accepts connections at the address,
-    // because the address may be given to another pod at any time until then.
+    // `sinceMs` is when the member stopped responding. While nothing accepts connections at the address, another pod
+    // may get the address at any moment. So in that case, reset `sinceMs` to the current time.
     const sinceMs = found === 'nobody' ? clock.now() : (silent.get(address) ?? askedMs);
     const answered = found === 'answered';
     const showedLabel = options.ownLabelMs(address) >= sinceMs;
@@ -105,17 +105,20 @@ interface ForeignMemberWatchOptions {
   readonly fleet: Pick<Fleet, 'queryNewMembers' | 'guarded'>;
   members(): Parameters<Fleet['queryNewMembers']>[0];
   /**
-   * The probe that pings a suspected foreign member by name. It must have no secondary checks. Those would find one of
-   * our fences at the address, and so confirm our own member instead of the suspected one.
+   * The probe that pings a suspected foreign member by name. Create it with an empty `secondaryChecks`. Those checks
+   * would find one of our fences at the address, and the probe would then succeed because of our own member, not the
+   * suspected one.
    */
   readonly probeIdentity: IdentityProbe;
   now(): number;
 }
 
 /**
- * Returns a function that runs one round of checks for foreign members. A round pings by name each member that looks
- * foreign in gossip (gossip/merge/foreign-members.ts). It also asks the fence of each new member which app that fence
- * runs for. The responses can raise a merge alarm. Rounds never overlap, and the function never rejects.
+ * Returns a function that checks for foreign members. Each call does two things:
+ * - It pings, by name, the members that look foreign in gossip (gossip/merge/foreign-members.ts).
+ * - It asks each new member's fence for the name of its app.
+ *
+ * The responses can raise a merge alarm. The checks never overlap, and the returned promise never rejects.
  */
 export function createForeignMemberWatch({
   gossip,
@@ -125,7 +128,10 @@ export function createForeignMemberWatch({
   now,
 }: ForeignMemberWatchOptions): () => Promise<void> {
   const { foreignMembers } = gossip;
-  /** The index at which the next round starts, so that unresponsive suspects are retried only after the others. */
+  /**
+   * The position in the list of suspected foreign members at which the next batch of pings starts. That way a member
+   * that does not respond is pinged again only after the others have had their turn.
+   */
   let from = 0;
   const pingSuspects = async (): Promise<void> => {
     const suspects = foreignMembers.suspects(now());

@@ -16,8 +16,8 @@ import { hexOf } from '../../core/protocol/codec/text.ts';
 export const REFUSED_MS = 5_000;
 const REFUSED_MAX = 16;
 /**
- * The maximum number of running or queued trials. A trial pings the app to test a label. Another process in the app's
- * network namespace could suggest any number of labels.
+ * The maximum number of running or queued trials. A trial pings the app to test whether it uses a cluster label. The
+ * limit is needed because another process in the app's network namespace could send frames with any number of labels.
  */
 export const TRIALS_MAX = 8;
 
@@ -30,8 +30,9 @@ export interface AppLabelOptions {
 }
 
 /**
- * Tries the labels in order, and learns the first that the app responds to. Trials run sequentially, and calls with the
- * same labels share one trial. Calls beyond TRIALS_MAX are ignored. Never rejects.
+ * Pings the app with each cluster label in order, and learns the first label that gets a response. Calls run one at a
+ * time, and concurrent calls with the same labels share one run. A call is ignored if TRIALS_MAX runs are already
+ * active or queued. Never rejects.
  */
 export type TryLabels = (labels: readonly Uint8Array[], contact: Omit<Contact, 'atMs'>) => Promise<void>;
 

@@ -36,8 +36,9 @@ export interface Diagnosis {
   /** The name of the member at the address, not escaped. */
   readonly name: string | undefined;
   /**
-   * How certain it is that the member is ours. `proven`: by a fence, the label or its name. `likely`: the address is
-   * listed or the app dials it, and there is no evidence to the contrary.
+   * How certain it is that the member belongs to our ring. `proven` means that the member's fence, cluster label or
+   * name confirms it. `likely` means that there is no evidence to the contrary, and that the address is listed for
+   * the ring, our app dials it, or one of the ring's fences was there earlier.
    */
   readonly ours: 'proven' | 'likely';
 }
@@ -57,19 +58,19 @@ export interface AddressFacts {
   readonly stage: Stage;
   readonly isListed: boolean;
   readonly isAdmitted: boolean;
-  /** Whether the app has an alive member at the address. */
+  /** Whether our app's member table lists an alive member at the address. */
   readonly hasAliveMember: boolean;
   readonly isAppIsolated: boolean;
   readonly refusal: RejectedSpan | undefined;
-  /** Whether a fence is known to have blocked a join with the address. */
+  /** Whether a fence is known to have blocked a join between our app and the member at this address. */
   readonly hasLostJoin: boolean;
-  /** Whether the fence refuses to retry that join, because it might merge two rings. */
+  /** Whether the fence refuses to retry a blocked join with this address, because the join might merge two rings. */
   readonly isVetoed: boolean;
-  /** The member that a fence of this ring was last seen running for at the address. */
+  /** The name of the member that last had one of this ring's fences at the address, as far as our fence has seen. */
   readonly guarded: string | undefined;
   /**
-   * The member name that we expect at the address. It is the name of the pod that is listed there, plus the prefix and
-   * suffix that our own app adds to its own pod name.
+   * The member name that we expect at the address. It is built from the name of the ring's pod at that address. If our
+   * own app's member name adds a prefix or suffix to its pod name, this name has them too.
    */
   readonly podName: string | undefined;
   /** Whether the ring's members are named after their pods, judging by our own app. */
@@ -77,8 +78,8 @@ export interface AddressFacts {
 }
 
 /**
- * The result of a ping. `hangs`: the connection was neither refused nor closed. `rebuffs`: it was accepted, and closed
- * without a response.
+ * The result of a ping. `hangs` means that the connection was neither refused nor closed. `rebuffs` means that the peer
+ * accepted the connection, and then closed it without a response.
  */
 export type Reply = 'answers' | 'rebuffs' | 'hangs' | 'absent';
 
@@ -86,17 +87,24 @@ export type Reply = 'answers' | 'rebuffs' | 'hangs' | 'absent';
 export interface ExaminationResult {
   /** `none` means that the host is up, and refuses connections to the admin port. */
   readonly fence: 'ours' | 'foreign' | 'none' | 'unknown';
-  /** If one of our ring's fences is at the address: the name of that fence's app. */
+  /** The member name of the app at the address. Set only if that app has a fence of our ring. */
   readonly member?: string | undefined;
-  /** The diagnosis that follows from the response of the fence at the address, without any ping. */
+  /**
+   * Set if the fence at the address sent a response that already explains the cut-off, so that no ping is needed to
+   * find the cause.
+   */
   readonly reportedCause?: Pick<Diagnosis, 'cause' | 'isApp'> | undefined;
-  /** The result of a ping that looks like the app's gossip after it has left the fence. Undefined if none was sent. */
+  /**
+   * The result of a ping that imitates our app's gossip, including any changes that our fence makes to it. Undefined if
+   * no such ping was sent.
+   */
   readonly reply?: Reply;
   /** Whether the member responds to a ping with a label that only this ring uses. */
   readonly takesLabel?: boolean;
   /**
-   * A summary of the member's table. Set only if the member responds to what our app would send without a fence.
-   * `hasUnknownMembers` means that the table has an alive member that is not known to be ours.
+   * A summary of the member list that the app at the address returned. Set only if that app responds when we send
+   * gossip exactly as our app would without a fence. `hasUnknownMembers` means that the list includes an alive member
+   * that is not known to belong to our ring.
    */
   readonly unfencedTable?: {
     readonly writer: string | undefined;
@@ -106,9 +114,9 @@ export interface ExaminationResult {
 }
 
 /**
- * Some apps exit when their join fails, so they are rarely running when the fence probes them. If the rejections span
- * this long, they count as evidence that such an app keeps restarting. Kubernetes starts a crashing container three
- * times in 30 s.
+ * Some apps exit when their join fails, so they are rarely running when the fence probes them. If the fence has kept
+ * rejecting an address's traffic for this long, it concludes that such an app keeps restarting there. Kubernetes starts
+ * a crashing container three times in 30 s.
  */
 const REPEATED_MS = 25_000;
 /** Slightly more than the longest backoff between two container restarts in Kubernetes. */
@@ -128,8 +136,8 @@ function ownershipConfidence(
   { fence, unfencedTable, takesLabel, reply }: ExaminationResult,
 ): Diagnosis['ours'] | undefined {
   if (fence === 'ours') return 'proven';
-  // If an isolated app dials an unlisted address and our ring responds there, the address is a load balancer or
-  // similar.
+  // Our app knows no other member, and dials an address that is not listed for the ring. If our ring responds there,
+  // the address belongs to a load balancer or something similar.
   const isLoadBalancer = isAppIsolated && refusal?.direction === 'outbound';
   if (fence === 'foreign' || !(isListed || isLoadBalancer || guarded !== undefined)) return undefined;
   if (unfencedTable === undefined) {
@@ -140,8 +148,8 @@ function ownershipConfidence(
   const { writer, hasUnknownMembers } = unfencedTable;
   if (writer !== undefined && (writer === guarded || instanceIds(writer).some((id) => id === podName)))
     return hasUnknownMembers ? 'likely' : 'proven';
-  // One of our members had this address before, and a member with a different name has it now. That means that the
-  // address was reassigned, unless the new member has tried to join our ring.
+  // One of our members used to have this address, and a member with a different name has it now. Assume that the
+  // address was reassigned to an unrelated app, but only if that member has not tried to join our ring.
   const isNewOwner = guarded !== undefined && refusal?.direction !== 'inbound' && !hasAliveMember && !hasLostJoin;
   const fits = isListed ? writer !== undefined && !areNamedAsPods && !isNewOwner : isLoadBalancer;
   return fits && !hasUnknownMembers ? 'likely' : undefined;
@@ -159,9 +167,9 @@ function causeOf(
     return { cause: { code: 'unfenced', endsAt: unfencedTable.endsAt }, isApp: false };
   if (hasAliveMember) return undefined;
   if (fence === 'none' && reply === 'hangs' && shouldHaveFence(suspicion)) {
-    // The fence at the address is down, and its kernel fallback (nftables rules) forwards only the gossip of members
-    // that it already knew. So if our app is new to the ring, it is our app that is cut off, not the member at the
-    // address.
+    // The fence at the address is down. Its kernel fallback (nftables rules) forwards gossip only for the members that
+    // this fence already knew. So if our app is new to the ring, report our app as cut off, instead of the member at
+    // the address.
     const isNewcomer = isAppIsolated && guarded === undefined;
     return { cause: { code: 'fence_away', ...(isNewcomer && { address }) }, isApp: isNewcomer };
   }
@@ -179,27 +187,27 @@ function causeOf(
 }
 
 /**
- * Whether a fence of the ring is known or likely to have installed nftables rules at the address. It is known if such a
- * fence was seen there. But a local fence that has just started has seen no others yet, so above `observe` every listed
- * address counts too.
+ * Whether one of the ring's fences has probably installed nftables rules at the address. This is true if our fence has
+ * seen such a fence there. But if our fence has only just started, it has not seen any other fences yet. So at `accept`
+ * or higher, this is also true for every address that is listed for the ring.
  */
 export function shouldHaveFence({ guarded, isListed, stage }: AddressFacts): boolean {
   return guarded !== undefined || (isListed && stage !== 'observe');
 }
 
-/** Whether the same frames would be allowed now. */
+/** Whether the fence would now allow the frames that it rejected earlier. */
 function isFixed(
   { reason, direction }: RejectedSpan,
   { isAdmitted, stage }: AddressFacts,
   { fence, reply }: ExaminationResult,
 ): boolean {
-  // At `observe` nothing is rejected any more, except frames that exceed a limit of the fence itself.
+  // At `observe`, a fence rejects only the frames that exceed one of its own limits.
   if (stage === 'observe') return !LIMITED_REASONS.some((one) => one === reason);
   if (reason === 'label_missing' && stage !== 'enforce') return true;
   if (reason === 'peer_not_admitted') return isAdmitted;
   const isAboutPeersLabel = direction === 'inbound' && (reason === 'label_missing' || reason === 'label_foreign');
-  // The peer has a foreign label and still drops our ping. That is not fixed even if the peer has one of our fences: at
-  // `observe` a fence does not replace its app's label, so that app still discards our gossip.
+  // The peer uses a foreign label, and still drops our ping. The problem then remains, even if the peer has one of our
+  // fences. At `observe`, a fence does not replace its app's label, so the peer's app still discards our gossip.
   const keepsOwnLabel = reason === 'label_foreign' && reply === 'rebuffs';
   return isAboutPeersLabel && !keepsOwnLabel && (fence === 'ours' || reply === 'answers');
 }

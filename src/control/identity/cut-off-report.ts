@@ -1,26 +1,27 @@
 /**
- * A cut-off describes the last examination of an address, so it is several seconds old. For reports, this file updates
- * the cut-off with the fence's current facts, without sending probes. Repairs do not use the updated version. No I/O.
+ * A `CutOff` records why a member is cut off. It dates from the last check of the member's address, so it is several
+ * seconds old. This file updates the record with what the fence knows now, without sending probes. Only reports use the
+ * updated record. The code that reconnects members uses the original. No I/O.
  */
 
 import { isBelow, type Stage } from '../../core/policy/stage.ts';
 import type { CutOff } from './cut-off.ts';
 import type { Cause } from './cut-off-cause.ts';
 
-/** What the fence knows now about the address of a cut-off. */
+/** What the fence knows now about the address of a member that was cut off. */
 export interface CurrentFacts {
   /** The stage of our own fence. */
   readonly stage: Stage;
   /** Whether the fence can read the gossip, and the gossip shows an alive member at the address. */
   readonly isAlive: boolean;
   readonly hasFence: boolean;
-  /** Whether frames were recently rejected because another cluster used the address. */
+  /** Whether the fence recently rejected frames from the address because another cluster also uses that address. */
   readonly isAddressShared: boolean;
 }
 
 /**
- * Returns the updated cut-off, or undefined if the member is back in the ring. If the cause has ended but the member is
- * not back, the new cause is `join_lost`.
+ * Returns an up-to-date record of why the member is cut off, or undefined if the member is back in the ring. If the
+ * original cause no longer applies but the member has not rejoined, the cause becomes `join_lost`.
  */
 export function currentCutOff(cutOff: CutOff, facts: CurrentFacts): CutOff | undefined {
   const cause: Cause = hasEnded(cutOff.cause, facts)
@@ -44,8 +45,8 @@ function hasEnded(cause: Cause, { stage, isAddressShared }: CurrentFacts): boole
 }
 
 /**
- * Whether the cause lets gossip pass in one direction. The member then keeps refuting its death, so it can look alive
- * while it is cut off.
+ * Whether the cause blocks gossip in only one direction. The member then keeps refuting claims that it is dead, so it
+ * can look alive while it is cut off.
  */
 function affectsAliveMembers(cause: Cause): boolean {
   return cause.code === 'unfenced' || cause.code === 'stages_apart' || 'isTold' in cause;

@@ -1,11 +1,12 @@
 /**
- * Detects that a fence is cutting a member off from its own ring, which must never happen. An address is tracked while
- * its member is missing or failing, or while the fence rejects its gossip. If that persists, the address is examined
- * repeatedly (cut-off-cause.ts). In a healthy ring, this sends no probes.
+ * Detects that a fence is cutting a member off from its own ring, which must never happen. This module tracks an
+ * address while the member there is missing or failing, or while the fence rejects that member's gossip. If the problem
+ * persists, the module repeatedly probes the address to find the cause. Each attempt is called an examination
+ * (cut-off-cause.ts). In a healthy ring, the module sends no probes.
  *
- * When a member has been missing, failing or rejected for 10 s, the fence queries that member's fence. If that member
- * has no fence, it gets two pings: one in the form that a fence sends, and one in the form that an unfenced app sends.
- * A member that responds only to the second ping is cut off.
+ * When a member has been missing, failing or rejected for 10 s, the local fence queries that member's fence. If the
+ * member has no fence, the local fence sends the member two pings. The first looks like a ping from a fence, and the
+ * second like a ping from an unfenced app. A member that responds only to the second ping is cut off.
  */
 
 import type { Clock } from '../../base/process/clock.ts';
@@ -21,30 +22,33 @@ import {
 
 export const CUT_OFF_MS = {
   /**
-   * How long a problem must last before the first examination. By then a new pod has its fence, and its join has been
-   * retried.
+   * How long a problem must last before the fence first probes the address to find the cause. By then a new pod has its
+   * fence, and the pod's join has been retried.
    */
   firstExamination: 10_000,
-  /** How long examinations must keep identifying a fence as the cause before the cut-off is reported. */
+  /**
+   * A cut-off is reported only after the probes of an address have shown for this long that a fence causes the problem.
+   */
   confirmAfter: 15_000,
   /**
-   * Used instead of `confirmAfter` if the member is only likely to be ours. It is longer, because the address may be
-   * listed only by a stale DNS response or pod list, and those are usually updated within this time. It is also how
-   * long proof that a member is ours must hold before `hasLastingProof` is set.
+   * Replaces `confirmAfter` if the member is probably ours, but that is not proven. In that case, only a stale DNS
+   * response or pod list may be listing the address. Stale lists are usually updated within this longer time.
+   *
+   * Also, `hasLastingProof` is set once a member has been proven to be ours for this long.
    */
   confirmUnprovenAfter: 29_000,
   /**
-   * A problem is over once it has not been seen for this long. A member that refutes its death looks alive for some
-   * seconds each time.
+   * A problem is over once it has not been seen for this long. The delay is needed because a member can refute reports
+   * of its death. After each refutation, the member looks alive for some seconds.
    */
   clearAfter: 20_000,
   /** How long a peer's member table is cached. Each request makes the member serialise its whole state. */
   tableCache: 25_000,
-  /** The initial delay between two examinations. */
+  /** The initial delay between two attempts to find the cause of a problem at an address. */
   pause: 4_000,
   /**
-   * While examinations find nothing, the delay doubles up to this value for a listed address, and up to `unlistedPause`
-   * for any other.
+   * The delay between attempts doubles each time that an attempt finds no cause. `listedPause` is the maximum delay for
+   * an address that DNS or the API server lists. `unlistedPause` is the maximum for any other address.
    */
   listedPause: 16_000,
   unlistedPause: 120_000,
@@ -94,14 +98,14 @@ export interface CutOffOptions {
   /** `lastRead` is the cached member table of the address, if it is still recent. */
   examine(suspicion: AddressFacts, lastRead: ExaminationResult['unfencedTable']): Promise<ExaminationResult>;
   /**
-   * Refreshes the fence's view of the ring. It is called when a fence is first identified as the cause, and when
-   * `hasLastingProof` becomes true.
+   * Refreshes the fence's view of the ring. It is called when probes first show that a fence is cutting a member off,
+   * and when `hasLastingProof` becomes true.
    */
   refresh(): void;
 }
 
 type Table = NonNullable<ExaminationResult['unfencedTable']>;
-/** `hasLostJoin` is omitted because the watch tracks it itself. */
+/** The facts about an address. `hasLostJoin` is omitted because CutOffWatch tracks that fact itself. */
 type Known = Omit<AddressFacts, 'hasLostJoin'>;
 
 interface TrackedAddress {
@@ -112,7 +116,10 @@ interface TrackedAddress {
   table?: { readonly bare: Table; readonly atMs: number };
   diagnosedSinceMs?: number | undefined;
   proof?: { readonly name: string | undefined; readonly sinceMs: number } | undefined;
-  /** Whether the last examination found nothing. A single such result may be due to a lost ping. */
+  /**
+   * Whether the last probes of the address found no cause for a cut-off. A single such result may be due to a lost
+   * ping.
+   */
   wasCleared?: boolean;
   cutOff?: CutOff | undefined;
 }
@@ -142,24 +149,27 @@ export class CutOffWatch {
   }
 
   /**
-   * Records that the app and the member at the address list each other. This clears a lost join even if the fence
-   * cannot read their gossip.
+   * Records that the app and the member at the address have each other in their member lists. This clears a cut-off
+   * that a blocked join caused (`join_lost`), even if the fence cannot read their gossip.
    */
   noteJoined(address: string): void {
     if (this.#tracked.get(address)?.cutOff?.cause.code === 'join_lost') this.#tracked.delete(address);
   }
 
-  /** Call it every few seconds. Resolves when the examinations that it started have ended. */
+  /**
+   * Starts probing the tracked addresses that are due, and resolves when those probes have ended. Call it every few
+   * seconds.
+   */
   async tick(): Promise<void> {
     const nowMs = this.#options.clock.now();
     const snapshot = this.#options.snapshot();
     for (const address of snapshot.failing) this.#note(address, nowMs);
     for (const { peer, reason, direction, kind, wouldRejectAt, lastMs } of snapshot.rejections.toReversed()) {
-      // Only rejections that really happened count, and not those of inbound datagrams, whose source address can be
-      // forged.
+      // Ignore traffic that passed, and that only a higher stage would reject. Also ignore rejected inbound datagrams,
+      // because their source address can be forged.
       const isReal = wouldRejectAt === undefined && (kind === 'stream' || direction === 'outbound');
-      // Skip rejections that an earlier tick has handled. The margin is needed because the engine thread reports a
-      // rejection slightly after its timestamp.
+      // Skip rejections that an earlier tick has handled. The engine thread, which forwards the gossip, reports a
+      // rejection slightly after the rejection's timestamp. So the comparison allows a margin of CUT_OFF_MS.pause.
       if (!isReal || UNRELATED_REASONS.has(reason) || lastMs < this.#tickedMs - CUT_OFF_MS.pause) continue;
       const tracked = this.#note(peer.address, nowMs);
       tracked.refusal = { reason, direction, firstMs: tracked.refusal?.firstMs ?? lastMs, lastMs };
@@ -172,16 +182,16 @@ export class CutOffWatch {
     for (const [address, tracked] of this.#tracked) {
       const suspicion = snapshot.factsAbout(address, tracked.refusal);
       if (suspicion?.hasAliveMember) tracked.refusal = undefined;
-      // Keep tracking the address even without new symptoms. Many apps join only once, so a single rejection may be the
-      // only sign that they are cut off.
+      // Keep tracking the address even if no new problem is seen. Many apps join only once, so a single rejection may
+      // be the only sign that such an app is cut off.
       else if (tracked.diagnosedSinceMs !== undefined || (tracked.refusal && suspicion?.isListed))
         tracked.lastMs = nowMs;
       const isOver = suspicion === undefined || nowMs - tracked.lastMs > CUT_OFF_MS.clearAfter;
       if (isOver || (!suspicion.isListed && ++unlisted > UNLISTED_MAX)) this.#tracked.delete(address);
       else if (tracked.dueMs <= nowMs) due.push([tracked, suspicion]);
     }
-    // Prioritise, so that unknown peers or the pods of a failed zone cannot delay the examination of a member that is
-    // cut off.
+    // Probe the most urgent addresses first. Otherwise unknown peers, or the pods of a failed zone, could delay the
+    // probes of a member that is cut off.
     const urgency = ([{ diagnosedSinceMs, refusal }, { isListed }]: (typeof due)[number]) =>
       diagnosedSinceMs !== undefined ? 3 : Number(isListed) + Number(isListed && refusal !== undefined);
     due.sort((a, b) => urgency(b) - urgency(a) || a[0].dueMs - b[0].dueMs);
@@ -236,7 +246,8 @@ export class CutOffWatch {
     tracked.proof = ours === 'proven' ? { name: found.name, sinceMs } : undefined;
     const hasLasted =
       tracked.lastMs - diagnosedSinceMs >= CUT_OFF_MS[ours === 'likely' ? 'confirmUnprovenAfter' : 'confirmAfter'];
-    // If the other member's fence reported the cause, that fence has already waited for confirmation.
+    // If the other member's fence told us the cause of the cut-off, record the cut-off at once. That fence has already
+    // waited to confirm the cause.
     if (hasLasted || 'isTold' in found.cause || cutOff !== undefined)
       tracked.cutOff = { ...found, address, hasLastingProof };
   }

@@ -19,7 +19,7 @@ export const CERTAIN_AFTER_MS = 10_000;
 
 export interface ForeignRemovalOptions {
   readonly clock: Clock;
-  /** The app's last frame that listed another ring's pod as an alive member. */
+  /** Describes the last time that the app, in a frame that it sent, listed another ring's pod as an alive member. */
   sighting(): Contact | undefined;
   isOtherPod(member: Tuple): boolean;
   toApp(contact: Contact, rows: readonly PushPullNode[]): Promise<PushPullAnswer>;
@@ -63,7 +63,7 @@ export function createForeignRemoval(options: ForeignRemovalOptions): ForeignRem
     const contact = options.sighting();
     const isDue = contact !== undefined && (contact !== handled || seen.size > 0);
     handled = contact;
-    // The pod's network namespace may disappear while its addresses are read.
+    // Ignore errors: `remove` reads the pod's addresses, and the pod's network namespace may disappear in the meantime.
     if (isDue) await remove(contact).catch(() => {});
     if (!isStopped)
       cancel = clock.after(isDue ? CERTAIN_AFTER_MS : untilMultiple(clock, POLL_INTERVAL_MS), () => void poll());

@@ -17,7 +17,7 @@ export interface IsolationSources {
   now(): number;
   /** When gossip last arrived from a peer. Undefined if the fence might not see all gossip. */
   lastGossipMs(): number | undefined;
-  /** The other addresses that should each have a member. */
+  /** The addresses at which a member is expected, apart from the app's own. */
   expected(): readonly string[];
   /**
    * Whether the app is listening, and its traffic passes through the fence. This is known only while `isQuiet` is true.
@@ -51,8 +51,8 @@ export class IsolationWatch {
   }
 
   /**
-   * Returns the listed addresses whose fences report that their apps are isolated too. Empty unless our own app is
-   * isolated.
+   * Returns the addresses of the expected members whose fences report that their apps receive no gossip either. Empty
+   * unless `isIsolated` is true for our own app.
    */
   unmet(): readonly string[] {
     return this.isIsolated() ? this.#sources.expected().filter(this.#sources.isIsolatedAt) : [];

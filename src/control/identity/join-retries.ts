@@ -15,13 +15,13 @@ import { NODE_STATE, type PushPullNode } from '../../core/protocol/messages.ts';
 import type { PushPullAnswer } from '../probe/push-pull.ts';
 import { halfOf, type JoinFacts, type Table, type Veto, vetoOfLateJoin } from './join-veto.ts';
 
-/** How often unanswered joins are checked. A normal join has received its response by then. */
+/** How often the fence checks for joins that got no response. A normal join gets its response within this time. */
 const POLL_INTERVAL_MS = 1_000;
 /** The maximum of the exponential backoff between attempts. */
 const PAUSE_MAX_MS = 8_000;
 /**
- * Each attempt that reaches a member makes both apps serialise their whole state. So after this many attempts, the
- * delay rises to SLOW_PAUSE_MS.
+ * Each attempt that reaches a member is costly, because the app and the peer both serialise their whole state. So after
+ * this many attempts, the delay between attempts rises to SLOW_PAUSE_MS.
  */
 const QUICK_TRIES = 10;
 const SLOW_PAUSE_MS = 60_000;
@@ -36,23 +36,23 @@ export interface JoinRetriesOptions {
   /** The gossip port. */
   readonly port: number;
   /**
-   * The addresses to try, which are those that DNS or the API server lists for the ring. Being listed does not prove
-   * who has an address.
+   * Returns the addresses that DNS or the API server lists for the ring. Only joins with these addresses are retried. A
+   * listed address may still belong to a pod outside the ring.
    */
   listed(): readonly string[];
   /**
-   * Whether the current owner of the address responds with this ring's label, or has a fence of this ring. Never
-   * rejects.
+   * Whether the peer that now has this address responds with this ring's cluster label, or has a fence of this ring.
+   * The promise never rejects.
    */
   probeOwnership(address: string): Promise<boolean>;
   /**
-   * If a member was found to be cut off at the address, returns its name. The retry needs no other proof that this
-   * member is ours, as long as the same member still responds at the address.
+   * Returns the name of the member that was found to be cut off at this address, if any. If the same member still
+   * responds there, the retry accepts that as proof that the peer belongs to this ring.
    */
   cutOffAt?(address: string): string | undefined;
   /**
-   * Returns what is currently known about who is listed, allowed or foreign. It is used to decide whether a retry is
-   * safe.
+   * Returns the facts that decide whether a retry is safe: which members are currently listed for the ring, which are
+   * on the allowlist, and which are foreign.
    */
   facts(): JoinFacts;
   /** The entries that the fence strips from gossip. Undefined while it strips nothing. */
@@ -64,8 +64,8 @@ export interface JoinRetriesOptions {
 }
 
 /**
- * A join that the fence does not retry for now. `veto` names a member or instance that the join would spread to the
- * other side.
+ * A failed join that is not safe to retry yet. A retry would spread an unwanted member or hash ring instance between
+ * the app and the peer. `veto` names that member or instance.
  */
 export interface VetoedJoin {
   /** The peer's address. */
@@ -85,8 +85,9 @@ export interface JoinRetries {
 }
 
 /**
- * `unproven`: the peer has not proven that it belongs to this ring. `rows_sent`: each side was sent the other's row,
- * and the next attempt checks whether they accepted it.
+ * The result of an attempt. `unproven` means that the peer has not proven that it belongs to this ring. `rows_sent`
+ * means that the fence has told the app and the peer about each other. The next attempt then checks whether each has
+ * added the other to its member table.
  */
 type Outcome = 'joined' | 'rows_sent' | 'unproven' | 'later' | 'encrypted' | Veto;
 
@@ -122,8 +123,8 @@ export function createJoinRetries(options: JoinRetriesOptions): JoinRetries {
     if (attempt.outcome !== 'unproven') attempt.tries++;
     attempt.dueMs = clock.now() + (attempt.tries < QUICK_TRIES ? attempt.backoff.next() : SLOW_PAUSE_MS);
     if (attempt.outcome === 'joined') joins.close(join.address);
-    // A veto blocks the retry, possibly until a user acts. Renew the failed join so that it does not expire in the
-    // meantime.
+    // The retry was refused as unsafe, and may stay unsafe until a user acts. Renew the record of the failed join, so
+    // that it does not expire in the meantime.
     if (typeof attempt.outcome !== 'string') joins.renew(join.address, clock.now());
   };
   const poll = () => {
@@ -161,7 +162,7 @@ export function createJoinRetries(options: JoinRetriesOptions): JoinRetries {
   };
 }
 
-/** Runs one attempt. `wereRowsSent` is whether the previous attempt sent each side the other's row. */
+/** Runs one attempt. `wereRowsSent` is true if the previous attempt told the app and the peer about each other. */
 async function introduce(options: JoinRetriesOptions, join: OpenJoin, wereRowsSent: boolean): Promise<Outcome> {
   const isOurs = await options.probeOwnership(join.address);
   const cutOff = options.cutOffAt?.(join.address);
@@ -188,9 +189,9 @@ async function introduce(options: JoinRetriesOptions, join: OpenJoin, wereRowsSe
 function vetoAgainst(options: JoinRetriesOptions, join: OpenJoin, ofApp: Table, ofPeer: Table): Veto | undefined {
   const facts = options.facts();
   const quarantine = options.quarantine();
-  // Do not retry while either side lists an alive member that is not on the allowlist. An app that ran without a fence
-  // may have learned of another ring's members, and the join would spread them. Its fence now blocks them, so the app
-  // declares them dead within a minute, and the retry can go ahead then.
+  // Do not retry while the app or the peer lists an alive member that is not on the allowlist. An app that ran without
+  // a fence may have learned of another ring's members, and the join would spread them. That app now has a fence, which
+  // blocks those members. So the app declares them dead within a minute, and the retry can then go ahead.
   const disallowed = [...ofPeer.rows, ...ofApp.rows].find(
     (row) => isAlive(row) && !facts.isAdmitted(addressText(row.Addr)),
   );
@@ -205,8 +206,8 @@ function vetoAgainst(options: JoinRetriesOptions, join: OpenJoin, ofApp: Table, 
 }
 
 /**
- * Returns the row that describes the table's sender. Returns undefined if there is no such row, or if the table still
- * lists a previous owner of the sender's address as alive.
+ * `rows` is a member table that a member has sent. Returns the row that describes the sender itself. Returns undefined
+ * if there is no such row, or if an earlier member with the same address is still listed as alive.
  */
 export function senderRowOf(rows: Rows, port: number, isAt: (address: string) => boolean): PushPullNode | undefined {
   const there = rows.filter((row) => isAlive(row) && row.Port === port && isAt(addressText(row.Addr)));
@@ -218,8 +219,8 @@ function knows(rows: Rows, { Name, Addr }: PushPullNode): boolean {
 }
 
 /**
- * Returns the rows that list the member as not alive. A member that restarted under its old name must receive these
- * rows, because its peers accept it again only after it has refuted them.
+ * Returns the rows of a member table that claim that the given member is not alive. If a member restarts under its old
+ * name, its peers accept it again only after it has refuted those claims. So the member must receive these rows.
  */
 export function accusations(rows: Rows, { Name }: PushPullNode): Rows {
   return rows.filter((row) => row.Name === Name && !isAlive(row));

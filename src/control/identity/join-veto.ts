@@ -1,7 +1,8 @@
 /**
- * Decides whether two halves of a ring may be joined. A join spreads everything that either half knows to the other, so
- * a single foreign member in either would cause a merge. Both the automatic join retry and `ringfence rejoin` use
- * `vetoOf`. The command also requires positive proof (rejoin-decision.ts). No I/O.
+ * Decides whether the two halves of a split ring may be joined. In a join, each half learns all members of the other
+ * half. A single foreign member in either half would therefore merge two rings. Both the automatic join retry and
+ * `ringfence rejoin` use `vetoOf`. `ringfence rejoin` also requires proof that the halves belong together
+ * (rejoin-decision.ts). No I/O.
  */
 
 import { hostOf, instanceIds, type Tuple, tupleOf } from '../../core/gossip/gossip.ts';
@@ -12,7 +13,7 @@ import type { PushPullAnswer } from '../probe/push-pull.ts';
 
 export type Table = Extract<PushPullAnswer, { outcome: 'table' }>;
 
-/** One half of a ring, according to a member's response to a push/pull. */
+/** One half of a split ring, as one member described it in response to a push/pull. */
 export interface RingHalf {
   /** The members that are alive or suspect. A join does not import members that are dead or have left. */
   readonly members: readonly Tuple[];
@@ -23,7 +24,7 @@ export interface RingHalf {
 export interface HalfInstance {
   readonly key: string;
   readonly id: string;
-  /** Undefined if the instance has a host name. */
+  /** The instance's IP address. Undefined if the instance registered a host name instead. */
   readonly ip: string | undefined;
 }
 
@@ -40,22 +41,26 @@ export function halfOf({ rows, instances }: Pick<Table, 'rows' | 'instances'>): 
 
 export interface JoinFacts {
   readonly ownershipOf: OwnershipOf;
-  /** Whether a source lists the address now. */
+  /** Whether DNS or the list of pods currently includes the address. */
   isListed(address: string): boolean;
-  /** Whether the address is on the allowlist or is our own app's. That does not prove who has the address now. */
+  /**
+   * Whether the address is on the allowlist or belongs to our own app. A true result does not prove which process uses
+   * the address now.
+   */
   isAdmitted(address: string): boolean;
 }
 
-/** The member or instance that blocks a join. Its strings are not escaped. */
+/** The member or hash ring instance that blocks a join. The strings in this object are not escaped. */
 export interface Veto {
   /**
-   * `foreign`: it is proven to belong to another ring. `misnamed`: it does not match admit.names. `not_admitted`: it is
-   * alive at an address that is not on the allowlist.
+   * Why the member or instance blocks the join. `foreign` means that it is proven to belong to another ring. `misnamed`
+   * means that its name does not match admit.names. `not_admitted` means that it is alive at an address that is not on
+   * the allowlist.
    */
   readonly code: 'foreign' | 'misnamed' | 'not_admitted';
   readonly name: string;
   readonly address: string | undefined;
-  /** The KV key of an instance's hash ring. Undefined for a member. */
+  /** For a hash ring instance, the key under which its hash ring is stored in the KV store. Undefined for a member. */
   readonly key?: string;
 }
 
@@ -65,11 +70,12 @@ export function vetoOf(standing: Ownership): 'foreign' | 'misnamed' | undefined 
 }
 
 /**
- * Returns the member or instance that blocks an automatic join retry, if any. `here` is the app's half of the ring,
- * `there` is the peer's, and `otherLabel` is `OpenJoin.otherLabel`. A veto keeps one of our members out of the ring,
- * and no user is present to override it, so this function is lenient. It ignores an entry that may be a stale one of
- * our own, and an entry that both halves already have. It also ignores foreign entries in the app's half if that half
- * is the larger one, because the ring then has them already.
+ * Returns the member or hash ring instance that blocks an automatic join retry, if any. `here` is the app's half of the
+ * split ring, and `there` is the peer's half. `otherLabel` (from `OpenJoin`) is another cluster label under which our
+ * own members may appear. A blocked retry keeps one of our members out of the ring, and no user is present to override
+ * the decision. This function is therefore lenient. It ignores entries that may be stale entries of our own ring, and
+ * entries that both halves already have. If the app's half is the larger one, it also ignores foreign entries in that
+ * half, because the ring already has them.
  */
 export function vetoOfLateJoin(
   here: RingHalf,
@@ -80,8 +86,8 @@ export function vetoOfLateJoin(
   const codeOf = (name: string, address: string | undefined, hasOwnName = false) => {
     const standing = facts.ownershipOf(name, address);
     if (standing.is !== 'foreign' || standing.by !== 'label' || standing.isMisnamed) return vetoOf(standing);
-    // Our own pods can also appear under another label, in two cases. One is a rolling update that changes the label.
-    // The other is the gossip of a ring that our pods met before they had fences.
+    // Our own pods can also appear under another cluster label, in two cases. A rolling update may be changing our
+    // label. Or our pods may have gossiped with another ring before they had fences, and that ring still mentions them.
     const mayBeOurs = hasOwnName || facts.isListed(address as string) || hexOf(standing.label) === otherLabel;
     return mayBeOurs ? undefined : vetoOf(standing);
   };
@@ -109,8 +115,8 @@ export function vetoOfLateJoin(
   const ofApp = vetoesIn(here);
   const ofPeer = vetoesIn(there);
   const isAppInRing = oursIn(here).length > oursIn(there).length;
-  // If an app that is alone joins the rest of the ring, foreign instances in that ring are ignored. An instance stays
-  // in a hash ring until someone forgets it, so they would block the app from joining indefinitely.
+  // If the app is alone and joins the rest of the ring, ignore the foreign instances that the ring already has. An
+  // instance stays in a hash ring until someone removes it, so these instances would block the join indefinitely.
   const isAppJoining = here.members.length === 1 && oursIn(there).length > 1;
   const brought = isAppJoining ? ofPeer.filter(({ key }) => key === undefined) : ofPeer;
   return firstNew(brought, ofApp) ?? (isAppInRing ? undefined : firstNew(ofApp, ofPeer));

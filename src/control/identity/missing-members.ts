@@ -1,8 +1,8 @@
 /**
- * Detects a split ring. It pings the addresses that DNS or the API server lists for the ring, but at which our app
- * knows no alive member. If an app keeps responding at such an address, it is running without being in our app's member
- * list, so the ring is split. Querying the fence at that address would not show this, because a fence's admin API also
- * responds while its app is down.
+ * Detects a split ring. DNS or the API server lists the ring's addresses. If our app knows no alive member at one of
+ * them, the fence pings that address. An app that keeps responding there is running, but is missing from our app's
+ * member list, so the ring is split. Querying the fence at that address would not show this, because a fence's admin
+ * API responds even while its app is down.
  */
 
 import type { Clock } from '../../base/process/clock.ts';
@@ -13,8 +13,8 @@ import { isAtForeignAddress } from '../adoption/readiness/ownership.ts';
 import type { PingRound } from '../probe/prober.ts';
 
 /**
- * How long an app must respond from outside of the ring to count as split off. A starting app listens before it joins,
- * and gossip needs some seconds to reach every member.
+ * An app counts as split off once it has responded to pings for this long while our app does not list it as alive. The
+ * delay is needed because a starting app listens before it joins, and gossip takes some seconds to reach every member.
  */
 export const SPLIT_AFTER_MS = 15_000;
 /**
@@ -35,19 +35,26 @@ export interface MissingMember {
   /** The member's name. Undefined if neither gossip nor the fence at the address has provided one. */
   readonly name: string | undefined;
   readonly address: string;
-  /** Whether the member is running, and has been outside the ring for longer than it takes to start or to leave. */
+  /**
+   * Whether the member responds to pings although our app does not list it as alive, and has done so for longer than a
+   * member needs to start or to leave.
+   */
   readonly isApart: boolean;
 }
 
 export interface MissingMembersOptions {
   readonly clock: Pick<Clock, 'now'>;
-  /** What is known about each member and listed address. Empty until the app's member list is known. */
+  /**
+   * What is known about each member, and about each address that DNS or the API server lists for the ring. Empty until
+   * the app's member list is known.
+   */
   evidence(): readonly Evidence[];
   mayPing(address: string): boolean;
   /** Whether the pings carry the ring's label. */
   isLabelled(): boolean;
   /**
-   * Opens a round of pings, which are labelled if the app's own frames are. Undefined while pinging is not possible.
+   * Prepares to send a batch of pings. The pings carry the cluster label if the app's own frames do. Returns undefined
+   * while pinging is not possible.
    */
   round(): PingRound | undefined;
 }
@@ -61,7 +68,10 @@ export interface MissingMembers {
 interface Watched {
   readonly missingSinceMs: number;
   dueMs: number;
-  /** The times of the first and the last ping in the current run of answered pings. */
+  /**
+   * The times of the first and the latest ping in the current sequence of answered pings. An unanswered ping resets
+   * this to undefined.
+   */
   answers: { readonly firstMs: number; readonly lastMs: number } | undefined;
 }
 
@@ -72,8 +82,8 @@ export function watchMissingMembers(options: MissingMembersOptions): MissingMemb
 
   const ping = async (pings: PingRound, row: Evidence, entry: Watched, pauseMs: number) => {
     const nowMs = clock.now();
-    // A departed member's address may be reassigned while DNS still lists it. During that time, ping the departed
-    // member by name, because any other member at the address ignores such a ping.
+    // After a member has gone, another pod may get its address while DNS still lists the address. During that time, put
+    // the old member's name in the ping, so that any other member at the address ignores the ping.
     const mayBeRecycled = nowMs - entry.missingSinceMs < DNS_AGE_MS && guardedMember(row) === undefined;
     const { address, port } = row;
     // Skip the ping if it would carry neither a name nor a label. The address may have been reassigned, and its new
@@ -114,8 +124,8 @@ export function watchMissingMembers(options: MissingMembersOptions): MissingMemb
 }
 
 /**
- * Returns one row for each listed address without an alive member, unless the address is known to belong to another
- * ring.
+ * Returns one row for each address that DNS or the API server lists for the ring, but that has no alive member. Skips
+ * addresses that are known to belong to another ring.
  */
 export function missingAmong(evidence: readonly Evidence[]): Evidence[] {
   const taken = new Set(evidence.filter(isAliveOrSuspect).map(({ address }) => address));

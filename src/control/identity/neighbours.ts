@@ -1,11 +1,12 @@
 /**
- * Finds the members and dskit instances that belong to another ring's pod, in cases where their names do not match a
- * pod name. Two proofs are required. First, the member responds to a ping with its name at the pod's address. Second,
- * the gateway on the pod's node confirms from the network plugin's results that the pod has that address. The API
- * server cannot replace the second proof, because it lists old addresses after a power cut.
+ * Finds the members and dskit instances that belong to another ring's pod, but are not named after a pod. A member
+ * counts as belonging to a pod only if both of these are true:
+ * - The member responds at the pod's address to a ping for its name.
+ * - The gateway on the pod's node confirms that the pod has that address. That gateway reads the network plugin's
+ *   results, because the API server lists outdated addresses after a power cut.
  *
- * An instance cannot be pinged. So it is identified only through a running member, either by that member's name or by a
- * recent heartbeat from that member's address.
+ * An instance cannot be pinged, so it is identified only through a running member. The instance must either match that
+ * member's name, or have sent a recent heartbeat from that member's address.
  */
 
 import { Backoff } from '../../base/process/backoff.ts';
@@ -30,14 +31,14 @@ const KEPT_MAX = 10_000;
 /** The maximum number of names for one pod. Its app may choose a new name at each start. */
 const NAMES_MAX = 64;
 /**
- * The initial delay before a pod is probed again. It doubles up to PAUSE_MAX_MS, and is reset when the pod proves a new
- * name.
+ * The initial delay before a pod is probed again. The delay doubles up to PAUSE_MAX_MS. It is reset when a probe
+ * confirms that another member name or instance ID belongs to the pod.
  */
 const PAUSE_FIRST_MS = 2_000;
 const PAUSE_MAX_MS = 5 * 60_000;
 /**
- * An instance without a heartbeat for this long is considered stopped at its address. dskit sends a heartbeat every 5
- * to 15 s.
+ * A dskit instance counts as stopped if it has sent no heartbeat for this long. dskit sends a heartbeat every 5 to 15
+ * s.
  */
 export const STOPPED_MS = 30_000;
 /** The tolerated clock skew between two nodes. */
@@ -55,16 +56,16 @@ export interface NeighboursOptions {
   /** The members that the ring's gossip lists. */
   members(): readonly Member[];
   instances(): readonly Instance[];
-  /** Whether the address is allowed, or has sent the ring's label since `sinceMs`. */
+  /** Whether the address is on the allowlist, or has sent the ring's cluster label since `sinceMs`. */
   mayBeOurs(address: string, sinceMs?: number): boolean;
   respondsToName(member: Tuple): Promise<boolean>;
-  /** Reads the state of the member at the address, without sending it any rows. */
+  /** Reads the state of the member at the address, with a push/pull that lists no members. */
   tableAt(address: string): Promise<PushPullAnswer>;
   /** Whether the gateway on the pod's node confirms that the pod has the address. */
   hasAddress(pod: DirectoryPod, address: string): Promise<boolean>;
   /** Called when the ring's gossip mentions a member that is proven to be foreign. */
   onForeignMemberSeen(foreignMember: Pick<Tuple, 'name' | 'address'>): void;
-  /** Whether a proven foreign member has ever appeared in the ring's gossip. */
+  /** Whether the ring's gossip has ever mentioned a member that was confirmed to belong to another ring. */
   hasSeenForeignMember(): boolean;
 }
 
@@ -100,7 +101,10 @@ export class Neighbours {
     return this.#places;
   }
 
-  /** Probes the other rings' pods that are due, and updates `places`. Call it every few seconds. Never rejects. */
+  /**
+   * Probes each pod of another ring whose next probe is due, and updates the list of confirmed foreign members and
+   * instances. Call it every few seconds. Never rejects.
+   */
   async poll(): Promise<void> {
     if (this.#isPolling) return;
     this.#isPolling = true;
@@ -118,7 +122,10 @@ export class Neighbours {
     if (asked.length > 0) this.#publish(this.#unexplained());
   }
 
-  /** Returns the members at addresses that are not ours, and the instances that match none of our members. */
+  /**
+   * Returns the members whose addresses do not belong to this ring, and the dskit instances that match none of this
+   * ring's members.
+   */
   #unexplained(): Unexplained {
     const { members, instances, mayBeOurs, clock } = this.#options;
     const all = members();
@@ -135,7 +142,8 @@ export class Neighbours {
   #dueFor({ members, instances }: Unexplained): readonly Neighbour[] {
     const { pods, clock } = this.#options;
     const places = new Set(this.#places);
-    // A member that is named after a pod needs no probe, because the pod directory knows that pod's ring.
+    // If a member is named after a pod, the pod directory already shows which ring it belongs to. So there is no need
+    // to contact that pod.
     const needsProof = (name: string, address = ''): boolean =>
       !places.has(placeOf(name, address)) && instanceIds(name).every((id) => pods.named(id).length === 0);
     const ofMembers = new Set(members.flatMap(({ name, address }) => (needsProof(name, address) ? address : [])));
@@ -178,8 +186,8 @@ export class Neighbours {
       const table = await tableAt(address);
       const { rows = [], instances = [] } = table.outcome === 'table' ? table : {};
       const name = senderRowOf(rows, port, (at) => at === address)?.Name;
-      // Count only instances with a heartbeat since the pod got the address. Older ones may belong to a previous owner,
-      // which may have been ours.
+      // Count only the instances that have sent a heartbeat since the pod got the address. The others may belong to the
+      // pod that had the address before, and that pod may have been in our ring.
       const ownedFromMs = wallTime(clock, sinceMs) + SKEW_MS;
       const beating = instances.filter(
         (one) => one.state !== 'LEFT' && hostOf(one.address) === address && one.timestamp * 1_000 > ownedFromMs,
@@ -215,9 +223,9 @@ export class Neighbours {
     const met = named.find(({ name, address }) => present.has(placeOf(name, address)));
     if (met !== undefined && !this.#places.includes(placeOf(met.name, met.address)))
       this.#options.onForeignMemberSeen(met);
-    // A reboot gives pods new addresses, and leaves stopped instances of the other ring at its pods' previous
-    // addresses. Those addresses may belong to our own pods by now. So a name at a previous address counts as foreign
-    // only while our app still has a stopped instance with that name and address.
+    // After a reboot, the other ring's pods have new addresses, but their stopped dskit instances are still listed at
+    // the old ones. Our own pods may have the old addresses by now. So a name at an old address counts as foreign only
+    // while our app still lists a stopped instance with that name and address.
     const previous = placesAt(({ pod }) =>
       this.#options.hasSeenForeignMember() ? pod.addresses.map(({ address }) => address) : [],
     );
@@ -233,9 +241,9 @@ function hasStopped({ latestTimestamp }: Instance, wallMs: number): boolean {
 }
 
 /**
- * Returns the member names and instance IDs that our gossip already listed at the address before `byMs`. The caller
- * does not attribute them to the foreign pod that has the address now. Two Helm releases can use the same member names,
- * so such a name may be that of our own dead member.
+ * Returns the member names and instance IDs that our ring's gossip already listed at the address before `byMs`. Two
+ * Helm releases can use the same member names, so such a name may belong to a dead member of our own ring. The caller
+ * therefore does not attribute these names to the foreign pod that has the address now.
  */
 function namedBefore({ members, instances }: Unexplained, address: string, byMs: number): readonly string[] {
   return [

@@ -1,10 +1,11 @@
 /**
- * Decides whether `ringfence rejoin` may join two halves of a split ring. Any join is blocked by a member that is known
- * to be foreign (join-veto.ts). A rejoin is stricter: it is also blocked by any member or instance that is not known to
- * be ours. Of dskit's state, only the hash rings are checked. No I/O.
+ * Decides whether `ringfence rejoin` may join two halves of a split ring. A member that is known to be foreign blocks
+ * every kind of join (join-veto.ts). A rejoin is stricter: every member and dskit instance must be known to be ours.
+ * Of dskit's state, only the hash rings are checked. No I/O.
  *
  * A rejoin requires that:
- * - Every alive member is on the allowlist, and sends the ring's label or has a fence of the ring.
+ * - Every alive member is on the allowlist. Each must also send the ring's label, or run behind a fence that is
+ *   configured for this ring.
  * - Every hash ring instance matches one of those members by name or address, or has an address that DNS or the API
  *   server lists. Partition rings are not checked.
  * - No entry is foreign or violates `admit.names`, and no name has two addresses.
@@ -16,14 +17,16 @@ import { escapeText } from '../../core/protocol/codec/text.ts';
 import { type HalfInstance, type JoinFacts, type RingHalf, vetoOf } from './join-veto.ts';
 
 export interface RejoinFacts extends JoinFacts {
-  /** Whether this specific member has sent the ring's label, or has a fence of the ring. */
+  /**
+   * Whether this specific member has sent the ring's label, or runs behind a fence that is configured for this ring.
+   */
   isVerifiedForRejoin(member: Tuple): boolean;
 }
 
 /**
- * Returns the reason, escaped for display, why the halves `here` and `there` must not be joined, or undefined if they
- * may be. A ring can split into more than two parts. `others` are the remaining parts, which are needed because a dskit
- * instance in either half may belong to a member in one of them.
+ * Decides whether two halves of a split ring, `here` and `there`, may be joined. Returns undefined if they may.
+ * Otherwise returns the reason, escaped for display. If the ring has split into more than two parts, `others` holds the
+ * remaining parts. They are needed because a dskit instance in either half may belong to a member in another part.
  */
 export function refusalOfRejoin(
   here: RingHalf,

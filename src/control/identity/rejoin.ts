@@ -1,8 +1,8 @@
 /**
- * Implements `ringfence rejoin`, which joins the halves of a split ring with the same push/pulls that retry a failed
- * join (join-retries.ts). It reads the table of each half and verifies that its members are ours. If rejoin-decision.ts
- * allows the join, it sends each half the other's members. It transfers no app state: the members exchange that
- * themselves, through their fences.
+ * Implements `ringfence rejoin`, which repairs a ring that has split into separate parts. It uses the same push/pulls
+ * as the retry of a failed join (join-retries.ts). It reads each part's member table and verifies that the members are
+ * ours. If rejoin-decision.ts allows the join, it sends each part the members of the other part. It transfers no app
+ * state: the members exchange that themselves, through their fences.
  */
 
 import type { Clock } from '../../base/process/clock.ts';
@@ -18,27 +18,27 @@ import { refusalOfRejoin } from './rejoin-decision.ts';
 const READ_AT_ONCE = 4;
 const PROVEN_AT_ONCE = 16;
 /**
- * How long the rejoin waits for proof that the members are ours. The proof is our cluster label, and it can take this
- * long to arrive: from a dskit member, we see the label only when that member's fence pings us as a missing member
- * (missing-members.ts).
+ * How long the rejoin waits for proof that the members are ours. The proof is a frame with our cluster label, which can
+ * take this long to arrive. We get such a frame from a dskit member only when its fence notices that our app is missing
+ * from its member list, and pings us (missing-members.ts).
  */
 export const PROOF_WAIT_MS = 12_000;
 /**
- * How many times the fence sends each half the members of the other half. After each attempt, the halves get PAUSE_MS
- * to process them.
+ * How many times the fence tries to join two parts of a split ring, by sending each part the other's members. After
+ * each attempt, the fence waits PAUSE_MS so that both parts can process the new members.
  */
 const TRIES = 10;
 const PAUSE_MS = 500;
-/** The time limit for a rejoin. After it, the fence does not read or join any further half. */
+/** The time limit for a rejoin. After this time, the fence does not read or join any more parts of the split ring. */
 export const REJOIN_MS = 40_000;
 
 type Rows = readonly PushPullNode[];
 
 export interface RejoinOptions {
   readonly clock: Clock;
-  /** The gossip port. */
+  /** The port on which the members gossip. */
   readonly port: number;
-  /** The listed addresses of the other members. */
+  /** The addresses at which the ring's other members are expected. */
   readonly addresses: readonly string[];
   /** Returns what is known now about which addresses are allowed and which ring each member belongs to. */
   facts(): JoinFacts;
@@ -77,8 +77,8 @@ const UNANSWERED = {
 } as const;
 
 /**
- * Joins the other halves of a split ring to the app's half. Resolves to one result for each listed member that the app
- * was missing, or to the reason why nothing was tried.
+ * Joins the other parts of a split ring to the part that our app is in. Resolves to one result for each of
+ * `options.addresses` that was missing from the app's member table. If nothing was tried, resolves to the reason.
  */
 export async function rejoin(options: RejoinOptions): Promise<readonly Rejoined[] | string> {
   const { clock } = options;
@@ -103,8 +103,8 @@ export async function rejoin(options: RejoinOptions): Promise<readonly Rejoined[
 }
 
 /**
- * Reads the member table of each half of the ring, keyed by the address that sent it. The push/pull requests list no
- * members, so they change nothing in the half that receives them.
+ * Reads the member table of each part of the split ring. Returns the tables keyed by the address that sent them. The
+ * push/pull requests list no members, so they change nothing for the members that receive them.
  */
 async function readHalves({ clock, toPeer }: RejoinOptions, addresses: readonly string[], endMs: number) {
   const halves = new Map<string, Table>();
@@ -123,9 +123,9 @@ async function readHalves({ clock, toPeer }: RejoinOptions, addresses: readonly 
 }
 
 /**
- * Returns the keys of the members that are proven to be ours. An address can change owner, so the proof must be for the
- * member that has it now. A proof therefore counts only if it is newer than the member tables, and `join` reads the
- * tables again afterwards.
+ * Returns the `tupleKey` of each member that is proven to be ours. An address can be reassigned, so the proof must come
+ * from the member that has the address now. A proof therefore counts only if it is newer than the member tables, and
+ * `join` reads the tables again afterwards.
  */
 async function verifyMembers(
   options: RejoinOptions,
@@ -140,7 +140,7 @@ async function verifyMembers(
     .flatMap((table) => halfOf(table).members)
     .filter((one) => ownershipOf(one.name, one.address, one.port).is === 'own');
   const proven = new Set([...known, ...(app ? [tupleOf(app.Name, app)] : [])].map(tupleKey));
-  // A proof for an address does not cover a member on another port at that address.
+  // Seeing our cluster label or fence at an address proves nothing about a member on another port at that address.
   let open = (halves.length === 0 ? [] : [here, ...halves])
     .flatMap((table) => halfOf(table).members)
     .filter((one) => one.port === port && isAdmitted(one.address) && !vetoOf(ownershipOf(one.name, one.address)));
@@ -157,8 +157,8 @@ async function verifyMembers(
 }
 
 /**
- * Joins our app's half of the ring with the half that contains the member at `contact`. Every attempt reads and checks
- * both halves' member tables again, and sends only members from the tables it has just checked.
+ * Joins two parts of a split ring: the one with our app, and the one with the member at `contact`. Every attempt reads
+ * and checks both member tables again, and sends only members from the tables that it has just checked.
  */
 async function join(
   options: RejoinOptions,
@@ -192,9 +192,9 @@ async function join(
         "the join was started, but the halves of the ring do not list all of each other's members yet; run the command again",
       );
     }
-    // One half may list a member of the other half as not alive. Such an entry is an accusation, which the member must
-    // refute. Send it only to the accused member: if the rest of that member's half received it, they could declare the
-    // member dead before it has refuted it.
+    // One part of the split ring may list a member of the other part as not alive. That member must refute the entry,
+    // so send the entry to that member only. If the members around it received the entry too, they could declare it
+    // dead before it had time to refute.
     const accused = [
       ...forApp.map((row) => ({ row, accusingRows: accusations(here.rows, row) })),
       ...forPeer.map((row) => ({ row, accusingRows: accusations(there.rows, row) })),

@@ -14,8 +14,8 @@ import type { RingMemory } from '../adoption/state-file.ts';
 export const CHECK_INTERVAL_MS = 10_000;
 
 /**
- * Even without a change, the fence writes the state file after this fraction of memory.window, to keep the stored
- * timestamps recent.
+ * The fence rewrites the state file even if nothing has changed, to keep the stored timestamps recent. The interval
+ * between those writes is the `memory.window` setting multiplied by this value.
  */
 const WRITE_AFTER = 0.1;
 
@@ -26,8 +26,9 @@ export interface RememberedMembersOptions {
   readonly before: RingMemory;
   currentFacts(): Pick<RememberSources, 'evidence' | 'isShared' | 'ownMs'>;
   /**
-   * Whether DNS has responded since startup. Until then, the fence allows the addresses in the state file only because
-   * they are in that file. So their entries must not be renewed merely because they are allowed.
+   * Whether DNS has responded since startup. Until DNS responds, the fence allows every address in the state file.
+   * During that time, being allowed proves nothing about such an address, so it must not refresh the address's
+   * timestamp.
    */
   answered(): boolean;
   /**
@@ -38,16 +39,19 @@ export interface RememberedMembersOptions {
   transport(): RingMemory['transport'];
   app(): RingMemory['app'];
   appPort(): RingMemory['appPort'];
-  /** The store of indirect joins. At startup it receives the joins in `before`. Undefined while inspection is off. */
+  /**
+   * The store of indirect joins, which go through an address such as a load balancer's. At startup, the joins from the
+   * state file are added to it. Undefined while inspection is off.
+   */
   readonly joins?: Pick<IndirectJoins, 'all' | 'add'> | undefined;
   save(ring: RingMemory): void;
 }
 
 export interface RememberedMembers {
-  /** Returns the entry for `address`, unless it is older than the window. */
+  /** Returns the entry for `address`, unless the entry is older than `windowMs`. */
   of(address: string): RememberedAddress | undefined;
   all(): readonly RememberedAddress[];
-  /** Records that a stored member at `address` responded to a ping by name. */
+  /** Records that the stored member at `address` responded to a ping that was addressed to its name. */
   confirm(address: string): void;
   start(): void;
   /** Stops, and writes the file one last time. */
@@ -58,8 +62,8 @@ export function createRememberedMembers(options: RememberedMembersOptions): Reme
   const { clock, windowMs, before } = options;
   const startedMs = clock.now();
   const isValid = ({ atMs }: RememberedAddress) => clock.now() - atMs <= windowMs;
-  // If the wall clock was set back, stored times can be in the future. They are treated as now, or dropped if they are
-  // more than one window ahead.
+  // If the wall clock was set back, a stored timestamp can be in the future. Drop the entry if it is more than
+  // `windowMs` ahead. Otherwise, replace its timestamp with the current time.
   const sane = before.addresses.filter(({ atMs }) => atMs - startedMs <= windowMs);
   let known = new Map(sane.map((row) => [row.address, { ...row, atMs: Math.min(row.atMs, startedMs) }]));
   let written: ReadonlyMap<string, RememberedAddress> = known;

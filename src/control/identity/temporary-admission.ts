@@ -1,7 +1,8 @@
 /**
- * Temporarily allows addresses that are not on the allowlist while DNS is unavailable or stale. An address qualifies if
- * the member that the state file lists there responds to a ping by name, or if a fence of our ring confirms the
- * address. The ping is safe if the address was reassigned, because a member ignores pings with another member's name.
+ * While DNS is unavailable or stale, this module temporarily allows some addresses that are not on the allowlist. An
+ * address qualifies in two cases. Either a fence of our ring confirms the address, or the state file lists a member at
+ * the address and that member responds to a ping. The ping carries the member's name, and members ignore pings with
+ * another member's name. So the ping is safe even if the address was reassigned.
  */
 
 import type { Clock } from '../../base/process/clock.ts';
@@ -14,8 +15,8 @@ import { createSingleFlight } from '../probe/shared-answers.ts';
 import type { RememberedMembers } from './remembered-members.ts';
 
 /**
- * How long a member from the state file is allowed when it could not be verified, because the fence could not send the
- * ping or was too starved of CPU to receive the response. A ping may succeed shortly afterwards.
+ * How long a member from the state file is allowed if the fence could not verify it. This happens if the fence could
+ * not send the ping, or was too starved of CPU to receive the response. Another ping may succeed shortly afterwards.
  */
 const UNVERIFIED_TTL_MS = 5_000;
 /** How often expired entries are removed. */
@@ -27,7 +28,7 @@ interface TemporaryAdmissionOptions {
   readonly clock: Clock;
   readonly windowMs: number;
   readonly rememberedMembers: Pick<RememberedMembers, 'of' | 'confirm'>;
-  /** Whether the address is on the allowlist, or the stage rejects nothing. */
+  /** Whether the address is on the allowlist. True for every address if the fence's current stage rejects nothing. */
   isAllowlisted(address: string): boolean;
   /**
    * Whether the API server lists a pod of the ring at the address. If so, the temporary entry is removed, so that it
@@ -48,7 +49,8 @@ interface TemporaryAdmissionOptions {
 
 interface TemporaryAdmission {
   /**
-   * Checks `peer`, and resolves to whether it is temporarily allowed, after `onChange` has been called. Never rejects.
+   * Checks `peer`, and resolves to true if the peer is temporarily allowed. Any resulting call of `onChange` happens
+   * before the promise resolves. Never rejects.
    */
   lookUp(peer: UnclearPeer): Promise<boolean>;
   stop(): void;
@@ -58,8 +60,8 @@ interface TemporaryEntry {
   readonly sinceMs: number;
   readonly untilMs: number;
   /**
-   * Whether the address was allowed without a ping, because no member name was known. The address may have been
-   * reassigned, so it is allowed only until DNS first responds.
+   * True if the state file has the address but no member name, so the fence allowed the address without pinging it. The
+   * address may have been reassigned, so it stays allowed only until DNS first responds.
    */
   readonly isUnnamed: boolean;
 }
@@ -71,8 +73,9 @@ export function createTemporaryAdmission(options: TemporaryAdmissionOptions): Te
   let cancel: (() => void) | undefined;
 
   /**
-   * Whether DNS is now up to date enough to replace a temporary entry that was made at `sinceMs`. DNS responses may
-   * come from a cache, so DNS_AGE_MS must have passed since that time and since the first response.
+   * Whether DNS is now up to date, so that an address that was temporarily allowed at `sinceMs` no longer needs that
+   * exception. DNS responses may come from a cache. So DNS_AGE_MS must have passed both since `sinceMs` and since the
+   * first DNS response.
    */
   const hasDns = (sinceMs: number): boolean => {
     const answeredMs = options.answeredMs();
@@ -99,7 +102,9 @@ export function createTemporaryAdmission(options: TemporaryAdmissionOptions): Te
     cancel ??= clock.after(EXPIRY_INTERVAL_MS, removeExpired);
   };
 
-  /** Pings the stored members by name, and queries the fence at the address. */
+  /**
+   * Pings each member that the state file lists at the address, using the member's name. Also queries the fence there.
+   */
   const verify = async (address: string, members: RememberedAddress['members']): Promise<boolean> => {
     const outcome = await options.probeIdentity(
       address,
@@ -107,7 +112,8 @@ export function createTemporaryAdmission(options: TemporaryAdmissionOptions): Te
     );
     if (outcome === 'answered') {
       rememberedMembers.confirm(address);
-      // Allow the member for half of memory.window, so that the fence pings it again before its stored entry expires.
+      // Allow the member for half of memory.window. The fence then pings the member again before the member's entry in
+      // the state file expires.
       admit(address, windowMs / 2);
     } else if (members.length > 0 && (outcome === 'unable' || outcome === 'late')) admit(address, UNVERIFIED_TTL_MS);
     else return false;
@@ -120,7 +126,8 @@ export function createTemporaryAdmission(options: TemporaryAdmissionOptions): Te
       admit(address, known.atMs + windowMs - clock.now(), true);
       return true;
     }
-    // A single forged datagram must not make the fence connect to an address.
+    // A datagram's source address can be forged, so a single datagram must not make the fence connect to an address.
+    // Verify the address only if the peer is certainly real (`reached`), or if the state file lists members there.
     return reached || members.length > 0 ? verify(address, members) : false;
   };
   return {
@@ -134,7 +141,10 @@ export function createTemporaryAdmission(options: TemporaryAdmissionOptions): Te
 }
 
 interface LabelCheckOptions {
-  /** Opens a round of labelled pings. Undefined while pinging is not possible, or if our own frames carry no label. */
+  /**
+   * Opens the sockets for one batch of pings that carry the cluster label. Returns undefined while pinging is not
+   * possible, or if our own frames carry no label.
+   */
   round(): PingRound | undefined;
   /** The gossip port to use for peers that gossip does not list. */
   readonly port: number;

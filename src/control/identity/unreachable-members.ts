@@ -1,7 +1,8 @@
 /**
- * Finds the members that are running, but do not accept the app's TCP connections. Connections to a member that has
- * died fail too, so a member is reported only if it keeps showing signs of life between the failures. In a large ring
- * the app rarely dials the same member again, so the fence confirms and clears a failure with its own pings.
+ * Finds the members that are running, but do not accept the app's TCP connections. Connections to a dead member fail
+ * too, so a member is reported only if it keeps showing signs of life between the failures. In a large ring, the app
+ * rarely dials the same member again. The fence therefore pings the member itself, to learn whether connections still
+ * fail.
  */
 import type { Clock } from '../../base/process/clock.ts';
 import { endpointKey } from '../../core/gossip/gossip.ts';
@@ -40,9 +41,9 @@ type WatchedMember = Pick<MemberView, 'name' | 'address' | 'port' | 'state' | 'i
 
 export interface UnreachableMembersOptions {
   readonly clock: Pick<Clock, 'now'>;
-  /** The other members. It is called only while a connection has failed recently. */
+  /** Returns the other members of the ring. It is called only if a connection has failed recently. */
   members(): readonly WatchedMember[];
-  /** Opens a round of pings. Undefined while pinging is not possible. */
+  /** Returns an object for sending one round of pings, or undefined while the fence cannot send pings. */
   round(): PingRound | undefined;
 }
 
@@ -129,7 +130,10 @@ export class UnreachableMembers {
   }
 }
 
-/** A restarted member may have its predecessor's address and port, so a live member takes precedence. */
+/**
+ * Indexes the members by address and port. A restarted member may reuse the address and port of a dead one. In that
+ * case, the index keeps the member that is alive.
+ */
 function byEndpoint(members: readonly WatchedMember[]): ReadonlyMap<string, WatchedMember> {
   const sorted = members.toSorted((a, b) => Number(isAliveOrSuspect(a)) - Number(isAliveOrSuspect(b)));
   return new Map(sorted.map((member) => [endpointKey(member.address, member.port), member]));

@@ -1,9 +1,9 @@
 /**
  * Queries the admin APIs at the members' addresses, to learn each fence's stage and the name of its app.
  *
- * The queries need no token. They go to members, and to peers that would be allowed except that DNS does not list them
- * yet. Our fence does not trust a response that has another cluster label, or that names a different member than gossip
- * lists at that address.
+ * The queries need no token. Our fence queries members, and also peers that lack only a DNS record to be allowed. It
+ * does not trust a response that has another cluster label. Nor does it trust a response whose member name differs from
+ * the name that gossip lists for that address.
  */
 
 import { type IncomingMessage, request } from 'node:http';
@@ -26,7 +26,7 @@ export const FLEET_IN_FLIGHT_MAX = 16;
 
 /** How many addresses a starting fence queries at once. */
 export const STARTUP_QUERIES_MAX = 8;
-/** How long a starting fence waits for those responses. */
+/** How long a starting fence waits for the other fences to respond. */
 export const STARTUP_WAIT_MS = 2_000;
 
 /**
@@ -54,9 +54,9 @@ type Member = Pick<Evidence, 'address'> & Partial<Pick<Evidence, 'name' | 'state
 interface FleetOptions {
   readonly clock: Clock;
   /**
-   * The pace of the periodic queries (fence/pace.ts). `intervalMs` is how long a round takes. A round queries every
-   * address where the member or our own stage has changed, plus `quota` other addresses. `responseTtlMs` is how long a
-   * response stays valid.
+   * These three set the pace of the periodic queries (fence/pace.ts). `intervalMs` is how long a round takes. A round
+   * always queries an address if the member there has changed, or if our own stage has changed. `quota` is how many
+   * other addresses it queries. `responseTtlMs` is how long a response stays valid.
    */
   intervalMs(): number;
   quota(): number;
@@ -84,15 +84,19 @@ interface FleetOptions {
     fencesAt(address: string): AdminAnswer | undefined;
     gatheredMs(): number;
   };
-  /** Whether a starting fence must use the short timeout even though the leader has reported no stage. */
+  /**
+   * If true, a starting fence waits only STARTUP_WAIT_WITH_LEADER_MS for responses, even if the leader has not reported
+   * any stage.
+   */
   isHurried?(): boolean;
   /**
-   * Shares responses with the ring's other fences in this process. Without it, this fence sends all of its own queries.
+   * Shares responses with the ring's other fences in this process. If this option is omitted, our fence sends every
+   * query itself.
    */
   readonly share?: Share;
   /**
-   * Like `share`, but for the queries that `recheck` sends before the status is shown. It shares only responses that
-   * are younger than RECHECK.freshMs and newer than our last stage change.
+   * Shares the responses to the queries that `recheck` sends before the status is shown. A response is shared only if
+   * it is younger than RECHECK.freshMs and newer than our last stage change.
    */
   readonly shareFresh?: Share;
   ring(): OwnRing;
@@ -105,16 +109,16 @@ interface FleetOptions {
 export interface Fleet {
   /**
    * Returns the last response from the fence of member `name` at `address`. Returns undefined if that fence has not
-   * been queried within `responseTtlMs`, or if the address is no longer a target.
+   * been queried within `responseTtlMs`, or if `targets` no longer lists the address.
    */
   report(address: string, name: string | undefined): FenceReport | undefined;
-  /** Whether a query to `address` has completed, however long ago. False once the address is no longer a target. */
+  /** Whether a query to `address` has completed, however long ago. False once `targets` no longer lists the address. */
   asked(address: string): boolean;
   /**
-   * A starting fence uses this to learn the stages of our ring's fences at `addresses`. It queries the first
-   * STARTUP_QUERIES_MAX allowed addresses, and resolves within STARTUP_WAIT_MS. It does not check member names, and it
-   * omits fences that are starting themselves. `onAnswer` receives each address's stages as they arrive, for callers
-   * that cannot wait for the slowest response.
+   * Returns the stages of our ring's fences at `addresses`. A fence calls this while it starts. The method queries the
+   * first STARTUP_QUERIES_MAX allowed addresses, and resolves within STARTUP_WAIT_MS. It does not check member names,
+   * and it omits other fences that are still starting. A caller that cannot wait for the slowest response can pass
+   * `onAnswer`, which is called as each response arrives.
    */
   queryStages(addresses: readonly string[], onAnswer?: (stages: readonly Stage[]) => void): Promise<readonly Stage[]>;
   /**
@@ -158,8 +162,8 @@ export interface Guarded {
 interface DatedAnswer {
   readonly answer: AdminAnswer;
   /**
-   * When the query was sent. This is well before `atMs` if the response was relayed by the leader or shared by another
-   * fence.
+   * When the query was sent. If the response came through the leader or another fence, this can be long before our
+   * fence received it.
    */
   readonly askedMs: number;
 }
@@ -177,22 +181,23 @@ export function createFleet(options: FleetOptions): Fleet {
   const answers = new Map<string, Answered>();
   const turns = new ProbeRotation();
   /**
-   * Returns the stage of the ring's fence in a response. Undefined until that fence knows its stage, and has either
-   * identified its member or found its port unused.
+   * Returns the stage that a response reports for our ring's fence at that address. Undefined while that fence is
+   * starting. Also undefined while it does not know its app's member name, unless the app has never opened the gossip
+   * port.
    */
   const stageIn = (answer: AdminAnswer | undefined): Stage | undefined =>
     fencesOfRing(answer, ring()).find((one) => !one.starting && (one.member !== null || one.isUnused))?.stage;
 
   /**
-   * Whether a peer's response shows a different stage than ours and may simply be out of date. That is so if the query
-   * was sent before our own stage change, or so soon after it that the peer's fence may not have changed stage yet.
+   * Whether a peer's fence may report a different stage than ours only because its response is out of date. This
+   * applies if the query was sent before our own stage change, or less than STEP_SPREAD_MS after it.
    */
   const isOutdated = ({ askedMs }: DatedAnswer, stage: Stage): boolean =>
     stage !== options.stage() && askedMs < options.stageSinceMs() + STEP_SPREAD_MS;
 
   /**
-   * Returns what the leader has collected about the fences at the address, or the last direct response from that
-   * address if it is newer. Undefined if the leader has no entry for the address.
+   * Returns the leader's data about the fences at the address, or undefined if the leader has none. If our fence has a
+   * newer response from those fences than the leader does, returns that response instead.
    */
   const fromRoster = (address: string): DatedAnswer | undefined => {
     const answer = leader?.fencesAt(address);
@@ -218,8 +223,8 @@ export function createFleet(options: FleetOptions): Fleet {
   const store = (address: string, { answer, askedMs }: DatedAnswer): void => {
     const before = answers.get(address);
     if (!isDeepStrictEqual(answer, before?.answer)) options.onChange?.();
-    // A ring's fences change stage together. So if the responding fence was at our stage and no longer is, the other
-    // fences may have changed too. Query them all.
+    // If the responding fence has just left our stage, query all the other fences too. A ring's fences change stage
+    // together, so they may also have changed.
     if (stageIn(before?.answer) === options.stage() && (stageIn(answer) ?? options.stage()) !== options.stage())
       turns.reset();
     const late = answer.outcome === 'unknown' && answer.problem === 'timeout';
@@ -229,7 +234,7 @@ export function createFleet(options: FleetOptions): Fleet {
     answers.set(address, keeps ? { ...before, missed: true } : { answer, askedMs, atMs: clock.now(), missed: false });
   };
 
-  /** Copies the leader's entry for the address. Returns whether there was one. */
+  /** Stores the leader's data about the address in `answers`. Returns false if the leader has none. */
   const copyRoster = (address: string): boolean => {
     const roster = fromRoster(address);
     if (roster !== undefined) answers.set(address, { atMs: clock.now(), missed: false, ...roster });
@@ -237,8 +242,8 @@ export function createFleet(options: FleetOptions): Fleet {
   };
 
   /**
-   * Skip an address if its last query ended in an error. Our fence concludes nothing from an error, and another query
-   * may hang.
+   * Whether to query an address again before the status is shown. An address is skipped if its last query failed. A
+   * failure does not tell our fence whether the address has a fence, and another query may hang.
    */
   const needsRecheck = ({ answer, askedMs }: Answered): boolean => {
     const isFresh = askedMs > options.stageSinceMs() && clock.now() - askedMs < RECHECK.freshMs;
@@ -392,33 +397,38 @@ const MEMBER_MAX_CHARS = 1_024;
 
 /** What a fence reports about itself. */
 export interface AnsweredFence {
-  /** The name of its ring, escaped. */
+  /** The name of the fence's ring, escaped. */
   readonly cluster?: string | undefined;
   /** The label's bytes in hex. */
   readonly label: string;
   /** The cluster label that the fence proposes for its ring, in hex (`wantedLabelOf` in fence/state.ts). */
   readonly wantedLabel?: string | null | undefined;
-  /** Only for a sidecar: whether, at some point, all of its peers had the same label as this fence. */
+  /**
+   * Whether the fence has ever seen all of its peers use the same cluster label as itself. Only a sidecar reports this.
+   */
   readonly isLabelConfirmed?: boolean | undefined;
   /**
    * The ID of the gateway installation that runs the fence. It distinguishes rings with the same name in different
    * Kubernetes clusters.
    */
   readonly installation?: string | undefined;
-  /** The name of its app in gossip, or null while that is unknown. */
+  /** The member name of the fence's app, or null while the name is unknown. */
   readonly member: string | null;
-  /** The address and port that its app advertises. Omitted if the app advertises the address that is listed for it. */
+  /**
+   * The address and port that the fence's app advertises. Omitted if DNS or the API server lists that same address for
+   * the app.
+   */
   readonly advertises?: string | undefined;
   readonly stage: Stage;
-  /** Whether its stage is not known yet. */
+  /** Whether the fence does not know its stage yet. */
   readonly starting: boolean;
-  /** Whether its app receives no gossip from any listed member (identity/isolated-app.ts). */
+  /** Whether the fence's app receives no gossip from any listed member of its ring (identity/isolated-app.ts). */
   readonly isAppAlone?: boolean | undefined;
-  /** Whether its app has never opened the gossip port (fence/unused-port.ts). */
+  /** Whether the fence's app has never opened the gossip port (fence/unused-port.ts). */
   readonly isUnused?: boolean | undefined;
   /**
-   * Lists the members that the responding fence is cutting off, and why it rejects their traffic. The member is that
-   * fence's own app if `isApp` is set, and otherwise the member at `address`.
+   * Lists the members that the responding fence is cutting off, and why it rejects their traffic. If an entry has
+   * `isApp` set, it refers to the responding fence's own app. Otherwise it refers to the member at `address`.
    */
   readonly refusals?: readonly { readonly address: string; readonly reason: RejectReason; readonly isApp: boolean }[];
 }
@@ -433,7 +443,9 @@ export type AdminAnswer =
   | { readonly outcome: 'none' }
   | { readonly outcome: 'unknown'; readonly problem: FenceProblem };
 
-/** Parses the body of a 200 response. Every field is validated, because any owner of the address may have sent it. */
+/**
+ * Parses the body of a 200 response. The sender may be any program at the queried address, so every field is validated.
+ */
 export function readAdminAnswer(body: string): AdminAnswer {
   let value: unknown;
   try {
@@ -507,8 +519,9 @@ function isHexLabel(value: unknown): value is string {
  * label.
  */
 export function isOfRing({ cluster, label }: AnsweredFence, ring: OwnRing): boolean {
-  // A matching label is no proof if another ring has the same label. That cannot be ruled out when a sidecar takes its
-  // label from its app: another ring may have copied the label, and a sidecar has no leader to warn it.
+  // If two rings share a cluster label, the label does not show which ring a fence belongs to. A sidecar that takes its
+  // label from its app must assume that the label is shared. Another ring may have copied the label, and a sidecar has
+  // no leader to warn it.
   const goesByLabel = !ring.isLabelShared && !ring.takesAppLabel;
   return cluster === ringIdOf(ring) || (goesByLabel && label === Buffer.from(ring.label).toString('hex'));
 }

@@ -10,12 +10,13 @@ import type { PingResult, PingRound, ProbeTarget } from './prober.ts';
 import { createSingleFlight, noSharing, type Share } from './shared-answers.ts';
 
 /**
- * The timeout for the secondary checks, which confirm an address by other means than a ping by name. The fence buffers
- * the peer's frames during the probe, so this is slightly less than the default limit for that buffering.
+ * The timeout for `secondaryChecks`, which confirm an address without pinging a member by name. During a probe, the
+ * fence buffers the peer's frames for a limited time. This timeout is slightly shorter than the default for that time.
  */
 export const ANSWER_WAIT_MS = DEFAULT_LOOKUP_TIMES.unableMs;
 /**
- * The timeout for a member's response. By then it is also known whether anything accepts connections at the address.
+ * How long to wait for a member's response. This is also long enough to learn whether anything accepts connections at
+ * the address.
  */
 export const MEMBER_WAIT_MS = 1_700;
 /**
@@ -36,7 +37,7 @@ const NAMES_MAX = 4;
  * The result of a probe, other than `answered`:
  * - `silent`: something accepts connections at the address, but no member responded.
  * - `nobody`: nothing accepts connections there.
- * - `unable`: the probe could not be sent.
+ * - `unable`: the probe could not be sent, or the peer encrypts with an unknown key.
  * - `late`: this process was too busy to receive a response in time.
  */
 export type IdentityOutcome = PingResult['outcome'] | 'nobody' | 'late';
@@ -44,11 +45,14 @@ export type IdentityOutcome = PingResult['outcome'] | 'nobody' | 'late';
 export interface IdentityProbeOptions {
   readonly clock: Clock;
   /**
-   * Opens a round of pings. The pings carry the label if the app's own frames do. Returns undefined while pinging is
-   * not possible.
+   * Prepares to send a batch of pings. The pings carry the cluster label if the app's own frames do. Returns undefined
+   * while pinging is not possible.
    */
   round(): PingRound | undefined;
-  /** Other ways to confirm that one of our members has the address, the cheapest first. They never reject. */
+  /**
+   * Other ways to confirm that one of our members has the address, ordered from the cheapest to the most expensive.
+   * Their promises never reject.
+   */
   readonly secondaryChecks: readonly ((address: string) => Promise<boolean>)[];
   /**
    * Shares probes with the ring's other fences in this process. It is used only for the probes that wait longer for a
@@ -56,15 +60,17 @@ export interface IdentityProbeOptions {
    */
   readonly share?: Share | undefined;
   /**
-   * The timeouts for probes that must end before the fence stops buffering the peer's frames (`limits.strangerWait`).
-   * Probes with `isPatient` use the defaults instead, because the fence buffers frames until such a probe ends.
+   * The timeouts for normal probes. The fence buffers a peer's frames only for `limits.strangerWait`, so a normal probe
+   * must end within that time. A probe with `isPatient` uses the default timeouts instead, because the fence buffers
+   * the frames until that probe ends.
    */
   readonly times?: LookupTimes;
 }
 
 /**
- * Checks whether one of `members` responds at `address`, or a secondary check confirms the address. With `isPatient`,
- * it waits longer for a slow member. Never rejects.
+ * Checks whether one of our members is at `address`. The probe succeeds if one of `members` responds to a ping, or if
+ * one of `secondaryChecks` confirms the address. If `isPatient` is true, the probe waits longer for a slow member. The
+ * promise never rejects.
  */
 export type IdentityProbe = (
   address: string,
@@ -113,9 +119,11 @@ export function createIdentityProbe({
 
 /**
  * Pings the members, and then runs the checks in `others` in order. Each check starts when the previous one has failed
- * or has taken `nextCheckMs`. The first success wins. Without a success, the function always waits for the members'
- * pings, which have their own timeout. Abandoning those pings early would turn "nothing is there" into "could not
- * probe", and the fence allows an address from the state file if it could not probe.
+ * or has taken `nextCheckMs`. The function resolves at the first success.
+ *
+ * If nothing succeeds, the function waits for the pings, which have their own timeout. If it gave up earlier, it would
+ * report "could not probe" where the true result is "nothing is there". The difference matters: if the fence could not
+ * probe an address that is saved in its state file, it allows that address.
  */
 function firstAnswer(
   clock: Clock,
@@ -132,7 +140,7 @@ function firstAnswer(
     let isOverdue = false;
     let isUnableDue = false;
     let cancelStep = () => {};
-    /** `wasResponsive` is whether this process was responsive enough to have received a response. */
+    /** `wasResponsive` is false if this process was too busy to receive a response in time. */
     const settle = (wasResponsive = true) => {
       cancelStep();
       cancelWait();
@@ -143,8 +151,9 @@ function firstAnswer(
       isOverdue = true;
       if (!isMemberOpen) settle(wasResponsive);
     });
-    // If the probe could not be sent ('unable'), the fence allows a member from the state file anyway. Report that
-    // outcome by `unableMs`, without waiting for the other checks, so that the member's frames are still buffered.
+    // If the probe could not be sent ('unable'), the fence still allows a member that is saved in its state file. The
+    // fence buffers that member's frames only briefly. So report 'unable' within `unableMs`, without waiting for the
+    // other checks.
     const cancelUnable = responseTimeout(clock, unableMs, () => {
       isUnableDue = true;
       if (outcomes.includes('unable')) settle();
@@ -169,14 +178,15 @@ function firstAnswer(
 function outcomeOfPing({ outcome, because }: PingResult & { readonly because?: string }): IdentityOutcome {
   if (because === 'late') return 'late';
   if (because === 'absent') return 'nobody';
-  // A peer that encrypts with an unknown key may be a member that received the ring's new key before we did, so the
-  // result is inconclusive. If the peer is not a member, it cannot read our gossip anyway.
+  // 'sealed' means that the peer encrypts with a key that we do not have. It may be a member that received the ring's
+  // new key before we did, so the result is inconclusive. If the peer is not a member, it cannot read our gossip
+  // anyway.
   return because === 'sealed' ? 'unable' : outcome;
 }
 
 /**
- * Combines the outcomes of several probes. One response is enough. If there is no response and one probe could not be
- * sent, the silence after the other probes is inconclusive.
+ * Combines the outcomes of several probes. One response is enough for success. If no probe got a response and one of
+ * them could not be sent, the result is inconclusive (`unable`).
  */
 function outcomeOf(outcomes: readonly (IdentityOutcome | undefined)[]): IdentityOutcome | undefined {
   return (['answered', 'unable', 'late', 'nobody', 'silent'] as const).find((outcome) => outcomes.includes(outcome));

@@ -40,7 +40,8 @@ export interface MemberStreamOptions {
 }
 
 /**
- * Encodes `plain` for a connection, without the transport's framing. `seal` is undefined in a ring without encryption.
+ * Encodes the plaintext message `plain` for a connection, without the transport's framing. The message is encrypted
+ * with the keys in `seal`, which is undefined in a ring without encryption.
  */
 export function streamBytes(
   plain: Uint8Array,

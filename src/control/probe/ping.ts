@@ -49,11 +49,15 @@ export interface PingerOptions {
   readonly transportBefore?: RingMemory['transport'];
 }
 
-/** Creates a pinger that looks up the keys, certificates and transport again for each round. */
+/**
+ * Creates a pinger. Each round of pings uses the keys, certificates and transport that are current when the round
+ * starts.
+ */
 export function createPinger(options: PingerOptions): Pinger {
   const { config, context, streams, clock, network } = options;
   const localAddress = config.mode.kind === 'listen' ? concrete(config.mode.listen.address) : undefined;
-  // In transparent mode, a response from the gossip port passes through the engine thread, which may strip its label.
+  // In transparent mode, a response from the gossip port passes through the fence's own proxy, which may strip the
+  // cluster label.
   const seesLabel = ({ port }: ProbeTarget) => config.mode.kind === 'listen' || port !== config.mode.port;
   const openSocket = keepPorts(network);
   let spoken: { readonly transport: MemberTransport | undefined; readonly atMs: number } | undefined;
@@ -80,13 +84,14 @@ export function createPinger(options: PingerOptions): Pinger {
         seesLabel,
         sent(target) {
           const address = seesLabel(target) ? undefined : parseAddress(target.address);
-          // The engine thread accepts a labelled response as proof only if it knows that a ping was sent.
+          // Tell the engine thread about this ping. Otherwise that thread would not accept a labelled response as proof
+          // that the member is ours.
           if (address !== undefined) context.peers.sent(address, target.port, context.now());
         },
       });
       const stream = { clock, network, frames, transport, tls: streams.tls, localAddress };
-      // A ping must not be sent without a key to a ring that may be encrypted. So require a keyring, or evidence that
-      // gossip is plaintext. Knowing the member's name is such evidence, because the fence read that name from gossip.
+      // If the ring may be encrypted, the fence must not send a plaintext ping. So require a keyring, or evidence that
+      // gossip is plaintext. A known member name is such evidence, because the fence read that name from gossip.
       const mayAsk = ({ name, port }: ProbeTarget) =>
         port > 0 && (keyring !== undefined || sealed === false || name !== undefined);
       const datagrams = transport === 'native' && streams.tls === undefined;
@@ -103,9 +108,9 @@ export function createPinger(options: PingerOptions): Pinger {
 type OpenSocket = (family: 4 | 6, from: string | undefined) => DatagramSocket;
 
 /**
- * Returns a function that opens each socket on the same port as the previous socket, if that port is free. The fence in
- * front of the pinged member tracks each source port separately, with a record and two flows, so a new port in each
- * round would fill its tables.
+ * Returns a function that opens each socket on the same port as the previous socket, if that port is free. The pinged
+ * member's fence stores one record and two flows for every source port that it sees. Using a new port in each round
+ * would fill that fence's tables.
  */
 function keepPorts(network: Network): OpenSocket {
   const ports = { 4: 0, 6: 0 };
@@ -130,7 +135,10 @@ function concrete(address: string): string | undefined {
   return address === '0.0.0.0' || address === '::' ? undefined : address;
 }
 
-/** Returns encryption settings that match the app's own frames as they leave this fence. */
+/**
+ * Returns the encryption settings for pings. A ping is encrypted in the same way as the frames that this fence forwards
+ * from its app.
+ */
 export function sealOf(
   { config, context }: Pick<PingerOptions, 'config' | 'context'>,
   keyring: Keyring,
@@ -153,8 +161,8 @@ export function detectTransport(counterBuffers: readonly ArrayBufferLike[]): Rin
 }
 
 /**
- * Returns the labels, besides the ring's, that a response may carry. The response to a UDP ping passes through our
- * fence's own data path, and the data path may put the app's label on it.
+ * Returns the cluster labels that a response may carry instead of the ring's label. The response to a UDP ping passes
+ * through this fence's own proxy, which may put the app's label on the response.
  */
 function otherOwnLabels(context: PingerOptions['context']): readonly Uint8Array[] {
   const { app, settings } = context.snapshot();
@@ -189,8 +197,8 @@ interface PingFrames {
 const EXPANDED_MAX_BYTES = 64 * 1024;
 
 /**
- * `seal` is undefined in a ring without encryption. `labelMode` sets whether the pings carry the label. A response may
- * also carry one of the labels in `others`.
+ * `seal` holds the encryption settings, and is undefined in a ring without encryption. `labelMode` sets whether the
+ * pings carry the cluster label `label`. A response may carry that label or one of the labels in `others`.
  */
 function createPingFrames(
   label: Uint8Array,
@@ -390,8 +398,8 @@ export async function respondsToLabel(
 }
 
 /**
- * Sends a TCP ping with the same connection settings as a push/pull with these options. Without a name, any member at
- * the address may respond. Never rejects.
+ * Sends a TCP ping, and connects in the same way as a push/pull would with `options`. If `member` has no name, any
+ * member at the address may respond. Never rejects.
  */
 export function pingAs(
   options: Omit<PushPullOptions, 'limits'>,
@@ -475,9 +483,9 @@ function pingStream(
 }
 
 /**
- * These errors originate on this machine (file descriptors, memory, permissions, routes), so they are no evidence about
- * the member. The list also includes a certificate name mismatch, because our app may expect a different name than the
- * fence does.
+ * These errors originate on this machine (file descriptors, memory, permissions, routes), so they say nothing about the
+ * member. The list also includes a certificate name mismatch. The app may check the member's certificate against a
+ * different name than the fence does.
  */
 const LOCAL_ERRORS: ReadonlySet<string> = new Set([
   'EMFILE',

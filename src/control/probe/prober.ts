@@ -27,7 +27,10 @@ export interface ProbeTarget extends Partial<Pick<Candidate, 'known' | 'isDue'>>
   /** In the format of formatAddress. */
   readonly address: string;
   readonly port: number;
-  /** Whether the member's fence is known to accept the label by now. If so, unanswered pings cause no backoff. */
+  /**
+   * Whether the member's fence is known to accept the cluster label. If so, the prober does not back off when pings to
+   * the member go unanswered.
+   */
   readonly promising?: boolean;
   /**
    * Whether we need proof in this round that the member sends the cluster label. Such a member is pinged even if it is
@@ -51,8 +54,8 @@ export type PingResult =
    */
   | { readonly outcome: 'silent'; readonly because?: 'absent' | 'sealed' }
   /**
-   * The ping was not sent, or we could not listen for the response, so nothing is known. `late`: this process was too
-   * busy to receive a response in time.
+   * The ping was not sent, or we were unable to receive a response, so the result says nothing about the member. `late`
+   * means that this process was too busy to receive the response in time.
    */
   | { readonly outcome: 'unable'; readonly because?: 'late' };
 
@@ -61,8 +64,8 @@ export interface PingRound {
   /** Undefined if the transport does not use UDP. */
   readonly packet: ((target: ProbeTarget) => Promise<PingResult>) | undefined;
   /**
-   * `waitMs` is the timeout from dialling to the response. Its default is long enough for a slow member. If the member
-   * has accepted the connection, the timeout is extended by `slowMs`.
+   * Pings over TCP. `waitMs` limits the total time for connecting and receiving the response. The default is long
+   * enough for a slow member. If the member accepts the connection, the limit is extended by `slowMs`.
    */
   stream(target: ProbeTarget, waitMs?: number, slowMs?: number): Promise<PingResult>;
   /** Must be called after the last ping has ended. */
@@ -80,9 +83,9 @@ export interface Pinger {
 interface ProberOptions {
   readonly clock: Clock;
   /**
-   * The pace of the periodic pings (fence/pace.ts). `intervalMs` is how long a round takes, unless thousands of members
-   * time out. A round pings every member about which something has changed (`ProbeTarget.known`), plus `quota` other
-   * members.
+   * These functions set the rate of the periodic pings (fence/pace.ts). A round takes `intervalMs`, unless thousands of
+   * members time out. Each round pings every member whose details (`ProbeTarget.known`) have changed, plus `quota`
+   * other members.
    */
   intervalMs(): number;
   quota(): number;
@@ -147,7 +150,7 @@ function keyOf(address: string, port: number): string {
   return `${address} ${port}`;
 }
 
-/** Creates the periodic pings. At most ROUND_TARGETS_MAX reports are kept. */
+/** Creates the prober, which pings the members periodically. It keeps at most ROUND_TARGETS_MAX reports. */
 export function createProber({
   clock,
   intervalMs,
@@ -163,7 +166,7 @@ export function createProber({
   let entries = new Map<string, Entry>();
   let round: PingRound | undefined;
   const turns = new ProbeRotation();
-  /** The keys of the members that have their turn in this round. */
+  /** The members that were selected for a ping in this round, identified by `keyOf`. */
   let chosen: ReadonlySet<string> = new Set();
 
   const mayAsk = (entry: Entry): boolean =>
@@ -273,7 +276,7 @@ export function createProber({
   return {
     report({ name, address, port }) {
       const entry = entries.get(keyOf(address, port));
-      // The address may have been reassigned since the round began.
+      // Check the name too, because another member may have taken over the address since the round began.
       if (entry === undefined || !entry.names.has(name)) return undefined;
       if ((entry.packet ?? NEVER_ASKED).askedMs + entry.stream.askedMs === 0) return undefined;
       const { packet, stream, padded } = entry;

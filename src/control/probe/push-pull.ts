@@ -23,7 +23,7 @@ const ROWS_MAX = 50_000;
 export interface PushPullOptions extends MemberStreamOptions {
   readonly clock: Clock;
   readonly label: Uint8Array;
-  /** Whether the request carries the label. */
+  /** Whether the request carries the cluster label. */
   readonly labelMode: LabelMode;
   readonly seal: Seal | undefined;
   /** The size limits for a member's state. */
@@ -33,7 +33,7 @@ export interface PushPullOptions extends MemberStreamOptions {
 }
 
 export type PushPullAnswer =
-  /** `instances` is undefined unless all hash rings were parsed. Transports other than dskit have no hash rings. */
+  /** `instances` is set only if all hash rings in the response were parsed. Only the dskit transport has hash rings. */
   | {
       readonly outcome: 'table';
       readonly rows: readonly PushPullNode[];
@@ -69,9 +69,9 @@ export function pushPull(
 }
 
 /**
- * Returns a function that consumes a push/pull response in chunks, and returns the outcome once it is known. The
- * function always reads the response to its end, even if the user state is not needed. The member merges the entries
- * that we sent only after it has sent its whole response.
+ * Returns a function that consumes a push/pull response in chunks, and returns the outcome once it is known. The remote
+ * member merges the entries that we sent only after it has sent its whole response. So the function always reads the
+ * response to its end, even if the user state is not needed.
  */
 function createAnswerReader(options: PushPullOptions): (chunk: Buffer) => PushPullAnswer | undefined {
   const { label, seal, limits, transport, readsInstances } = options;

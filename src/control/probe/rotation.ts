@@ -5,9 +5,9 @@
  */
 
 /**
- * When a member's facts (`Candidate.known`) change, it is probed in up to this many consecutive rounds, until it gives
- * the expected response. One probe may not be enough: if the member's fence has just started, it knows neither its
- * stage nor its app's name.
+ * The maximum number of consecutive rounds in which a member is probed after its name, state or other details
+ * (`Candidate.known`) change. These probes stop when the member gives the expected response. One probe may not be
+ * enough, because a fence that has just started knows neither its stage nor its app's name.
  */
 export const TRIES = 3;
 
@@ -18,14 +18,14 @@ export interface Candidate {
    * probe.
    */
   readonly known: string;
-  /** Whether its last response is the one expected in a stable ring. */
+  /** Whether the member's last response was what a member of a stable ring would send. */
   readonly isAsExpected: boolean;
-  /** Whether it must be probed in this round. */
+  /** Whether the member must be probed in this round. */
   readonly isDue?: boolean;
 }
 
 interface Turn extends Pick<Candidate, 'known' | 'isAsExpected'> {
-  /** The number of the last round that probed it. */
+  /** The number of the last round in which the member was probed. */
   round: number;
   triesLeft: number;
   isUnasked?: boolean;
@@ -35,14 +35,14 @@ export class ProbeRotation {
   #turns = new Map<string, Turn>();
   #round = 0;
 
-  /** Treats every member as changed. */
+  /** Forgets all earlier rounds, so that every member is probed in the next round. */
   reset(): void {
     this.#turns.clear();
   }
 
   /**
-   * Records that the member's probe could not be sent. If the probe was one of the TRIES that follow a change in the
-   * member's facts, and tries are left, the member is probed again in the next round.
+   * Records that the probe for a member could not be sent. After a member's details change, the member is probed in up
+   * to TRIES rounds. If this probe was one of those and tries are left, the member is probed again in the next round.
    */
   repeat(key: string): void {
     const turn = this.#turns.get(key);
@@ -50,14 +50,14 @@ export class ProbeRotation {
   }
 
   /**
-   * Returns the keys of the members to probe in this round: those that have changed or are due, plus `quota` other
-   * members.
+   * Returns the keys of the members to probe in this round. These are the members whose details have changed, the
+   * members with `isDue` set, and `quota` other members.
    */
   next(candidates: readonly Candidate[], quota: number): ReadonlySet<string> {
     const before = this.#turns;
     const round = ++this.#round;
-    // Members with unexpected responses are usually waiting for the same event, such as a stage change. So when one of
-    // them gives the expected response, probe the others again.
+    // When several members do not respond as they would in a stable ring, they are usually waiting for the same event,
+    // such as a stage change. So when one of them starts to respond normally, probe the others again.
     const hasOneRecovered = candidates.some(({ key, isAsExpected }) => {
       const last = before.get(key);
       return isAsExpected && last?.isAsExpected === false && last.triesLeft === 0;

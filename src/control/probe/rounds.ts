@@ -6,8 +6,9 @@ import { inLanes } from '../../base/process/lanes.ts';
 export const ROUND_TARGETS_MAX = 10_000;
 
 /**
- * Visits that are due within this time of each other start together, up to GROUP_MAX. Waking an idle process costs more
- * than a visit: ten visits a second took 0.5 % of a core one by one, and 0.2 % in two groups.
+ * Visits that are due within GROUP_MS of each other start together, in groups of at most GROUP_MAX. Waking an idle
+ * process costs more than a visit. Ten visits a second used 0.5 % of a core when they started separately, and 0.2 %
+ * when they started in two groups.
  */
 const GROUP_MS = 500;
 const GROUP_MAX = 10;
@@ -23,7 +24,10 @@ const IDLE_MS = 1_000;
 
 interface RoundsOptions<T> {
   readonly clock: Clock;
-  /** The minimum duration of a round. It is read when the round starts. */
+  /**
+   * Whether the next round can be postponed by another half interval. `sinceMs` is the time since the last round
+   * started.
+   */
   intervalMs(): number;
   /**
    * Whether the next round can be postponed by another half interval, given that the last one started `sinceMs` ago.
@@ -88,8 +92,8 @@ export function createRounds<T>({
     let next = 0;
     let open = 0;
     /**
-     * Visits that are far apart are aligned to multiples of GROUP_MS, so that all fences of the process wake up
-     * together.
+     * Returns when the next visit is due. If visits are more than GROUP_MS apart, the time is rounded up to a multiple
+     * of GROUP_MS, so that all fences of the process wake up together.
      */
     const dueMs = (): number => {
       const exactMs = startedMs + next * slotMs;
@@ -134,7 +138,7 @@ export function createRounds<T>({
   };
 }
 
-/** How long a stage change waits for the members to be probed again. */
+/** Before a stage change, the fence probes the members again. This is how long it waits for the results. */
 export const REFRESH_WAIT_MS = 2_000;
 
 interface VisitOptions<T> extends Pick<RoundsOptions<T>, 'clock' | 'inFlightMax' | 'visit'> {

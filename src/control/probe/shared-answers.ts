@@ -23,8 +23,8 @@ export interface SharedAnswers {
    */
   recent(settingsKey: string, ageMs: () => number): Share;
   /**
-   * The `Share` for probes that need a fresh result. It shares only requests that are still in flight
-   * (`createPacedShare`).
+   * Runs probes that need a fresh result. A probe can share the result of an identical request that is still in flight,
+   * but never gets a cached result (`createPacedShare`).
    */
   readonly paced: Share;
   /** Clears the cache of recent results. */
@@ -74,12 +74,12 @@ export function createSingleFlight<Answer>(): (key: string, ask: () => Promise<A
 const SLOW_ANSWER_MS = 50;
 /**
  * The highest latency that distance can explain: two intercontinental round trips. A response that takes longer counts
- * as slow and causes a pause, even if the member has never responded faster.
+ * as slow, even if the member has never responded faster. The fence then pauses before it repeats the request.
  */
 const DISTANCE_MAX_MS = 700;
 /**
- * After a slow response, the fence pauses before it repeats the request. The pause is this multiple of the extra time
- * that the response took.
+ * After a slow response, the fence pauses before it repeats the request. The pause is this factor times the difference
+ * between the slow response and the fastest one. For example, a response that is 100 ms slower gives a pause of 400 ms.
  */
 const PAUSE_FACTOR = 4;
 /**

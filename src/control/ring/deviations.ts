@@ -21,11 +21,17 @@ import { isBehindOtherFence, isPresent } from './members.ts';
 export interface Split {
   /** The alive members of this half. */
   readonly here: readonly { readonly name: string; readonly address: string }[];
-  /** The listed members that are running, but are not in this half. They may form several separate groups. */
+  /**
+   * The members that are running and are listed by DNS or the API server, but are separated from this fence's app. They
+   * may form several separate groups.
+   */
   readonly apart: readonly { readonly name?: string; readonly address: string }[];
 }
 
-/** Returns the split, if the fence's app is running and listed members are running separately from it. */
+/**
+ * Returns the two sides of the ring if it is split. The ring is split if the app is running, but is separated from
+ * other running members that DNS or the API server lists.
+ */
 export function splitOf({ inspection, context, path }: FenceState, { missing }: MemberAddresses): Split | undefined {
   const apart = missing.filter(({ isApart }) => isApart);
   if (apart.length === 0 || path.appUp() === false) return undefined;
@@ -39,11 +45,11 @@ export function splitOf({ inspection, context, path }: FenceState, { missing }: 
 /** A hash ring instance that does not clearly belong to a member. Its strings are not escaped. */
 export interface SuspectInstance extends Pick<KvInstance, 'key' | 'id' | 'address' | 'ip'> {
   /**
-   * - `foreign`: it has the name and address of another ring's member.
-   * - `wrong_address`: it is running, but the other members cannot reach it at its address.
-   * - `outside`: it does not match the allowlist.
-   * - `no_member`: it was ours and died, or no alive member has its name or its address.
-   * - `unused_key`: no component uses its hash ring any more.
+   * - `foreign`: the instance has the name and address of another ring's member.
+   * - `wrong_address`: the instance is running, but the other members cannot reach it at its address.
+   * - `outside`: the instance does not match the allowlist.
+   * - `no_member`: the instance belonged to one of our members that died, or no alive member has its name or address.
+   * - `unused_key`: no component uses the instance's hash ring any more.
    */
   readonly kind: 'foreign' | 'wrong_address' | 'outside' | 'no_member' | 'unused_key';
   /** The label of a foreign instance's ring, if gossip revealed it. */
@@ -69,8 +75,8 @@ export function suspectInstancesOf(fence: FenceState, memberAddresses = new Memb
     const isApp = ip !== undefined && memberAddresses.isApp(id, ip);
     if (standing.is === 'foreign' && !isApp) return [{ ...found, kind: 'foreign', label: standing.label }];
     if (wrong.has(instance)) return [{ ...found, kind: 'wrong_address' }];
-    // The app's own instance may be registered at a different address than the one that the app advertises in gossip.
-    // If that address is not allowed, quarantine may remove the instance, so it is reported although it is ours.
+    // The app may register its own instance at an address that it does not advertise in gossip. If the registered
+    // address is not on the allowlist, quarantine may remove the instance. So report the instance, although it is ours.
     const isAppElsewhere = isApp && ip !== gossip.appAddress();
     const isExplained = ip !== undefined && (isHostLocal(ip) || (memberAddresses.explains(id, ip) && !isAppElsewhere));
     const isOutside = standing.is === 'outside' && (standing.isMisnamed || !isExplained);
@@ -85,15 +91,15 @@ export function foreignAmong(instances: readonly SuspectInstance[]): SuspectInst
   return instances.filter(({ kind }) => kind === 'foreign');
 }
 
-/** Whether the fence's keys decrypt a peer's gossip, but not that of its app. */
+/** Whether the fence's keys decrypt gossip from a peer, but fail to decrypt gossip from the fence's own app. */
 export function hasWrongAppKey({ inspection }: FenceState): boolean {
   return inspection.keysMismatch() === true && inspection.peerWithFittingKey() !== undefined;
 }
 
 /**
  * Returns the addresses of expected members that cannot exchange encrypted gossip with the app. Members of another ring
- * also have a different key, so an address counts only if it is listed or sends this ring's label. A member that is
- * alive in the ring has recovered, and is excluded.
+ * also have a different key. So an address counts only if DNS or the API server lists it, or if it sends this ring's
+ * cluster label. A member that is alive in the ring has recovered, and is excluded.
  */
 export function otherKeysOf(fence: FenceState): string[] {
   const { inspection, adoption, context } = fence;
@@ -109,9 +115,10 @@ export function otherKeysOf(fence: FenceState): string[] {
 }
 
 /**
- * Returns the disputed members, each with the other ring's escaped label. A member is disputed if it is alive, its
- * ownership is unknown, and another ring lists it too. It raises no merge alarm, because it is unknown which ring had
- * it first. `claims` holds the members that other rings list: it maps a member's `tupleKey` to that ring's label.
+ * Returns the disputed members, each with the other ring's escaped cluster label. A disputed member is an alive member
+ * that another ring lists too, and whose true ring is unknown. Such a member raises no merge alarm, because the fence
+ * cannot tell which ring had the member first. `claims` maps the `tupleKey` of each member that another ring lists to
+ * that ring's label.
  */
 export function disputedAmong(
   members: readonly ClassifiedMember[],
@@ -132,7 +139,10 @@ interface Suspicions {
   readonly disputed: ReadonlyMap<ClassifiedMember, string>;
 }
 
-/** Returns the number of members and instances that are listed under the verdict "Foreign members may be in". */
+/**
+ * Counts the members and hash ring instances that might be foreign. The report lists them under the heading "Foreign
+ * members may be in RING".
+ */
 export function countSuspects({ members, warnings, disputed }: Suspicions): number {
   const guarded = members.filter(isBehindOtherFence);
   const doubted = [...guarded, ...disputed.keys()].map(({ member }) => member);

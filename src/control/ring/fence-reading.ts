@@ -24,33 +24,34 @@ export interface FenceReading {
   /** Whether the fence reached its app on the last attempt. Undefined before the first attempt. */
   readonly isAppUp: boolean | undefined;
   /**
-   * Whether the fence is idle: its app has never opened the gossip port, and the fence is within one stage of its ring.
-   * Reports ignore idle fences when they determine the ring's stage.
+   * Whether the fence is idle. A fence is idle if its app has never opened the gossip port, and its stage differs from
+   * the ring's stage by at most one. Reports ignore idle fences when they determine the ring's stage.
    */
   readonly isIdle: boolean;
   /** Whether the fence knows of another fence in the ring that has a gossiping app. */
   readonly knowsGossipingFence: boolean;
-  /** The gossip port at which other members reach its app. */
+  /** The gossip port at which other members reach the fence's app. */
   readonly port: number;
   readonly startedMs: number;
   readonly stage: Stage;
   readonly stageSinceMs: number;
-  /** Whether its stage is not known yet. */
+  /** Whether the fence's stage is not known yet. */
   readonly starting: boolean;
-  /** Whether its stage was lowered manually, which includes turning off filtering. */
+  /** Whether a user has lowered the fence's stage. Turning off filtering also counts as lowering the stage. */
   readonly isManuallyLowered: boolean;
   readonly auto: boolean;
-  /** How long the next step must stay safe before `auto` takes it. */
+  /** How long the next stage must remain safe before the fence advances to it automatically. */
   readonly settleMs: number;
-  /** What `auto` is waiting for. */
+  /** What the fence is waiting for before it advances to the next stage automatically. */
   readonly waitsFor: string | undefined;
   /** The step to the next stage, if there is one. */
   readonly step: Step | undefined;
   /**
-   * Whether the step to the next stage looks safe, but only according to probe responses that are too old to act on.
+   * Whether the next stage looks safe, but the probe responses that show this are too old. The fence needs new
+   * responses before it can advance.
    */
   readonly needsFreshAnswers: boolean;
-  /** The higher stages that it could safely enter. */
+  /** The higher stages that the fence could safely enter. */
   readonly safeStages: readonly Stage[];
   readonly admission: Admission;
   readonly inspects: boolean;
@@ -58,9 +59,9 @@ export interface FenceReading {
   readonly hasWrongKeys: boolean;
   /** Whether the fence's keys decrypt a peer's gossip but not the app's. That means that the app has the wrong key. */
   readonly hasWrongAppKey: boolean;
-  /** Set if its app advertises a port that bypasses the fence. */
+  /** Set if the fence's app advertises a port that bypasses the fence. */
   readonly bypass: Bypass | undefined;
-  /** Whether it has seen a full member table recently. */
+  /** Whether the fence has seen a full member table recently. */
   readonly knowsMembers: boolean;
   /** Why the fence cannot read a member table, and what it needs in order to do so. Undefined if waiting is enough. */
   readonly whyUnreadable: string | undefined;
@@ -89,8 +90,8 @@ export function readFence(fence: FenceState, nowMs: number): FenceReading {
   const { machine, evidence } = fence.adoption;
   const situation = evidence.situation();
   const next = nextStage(fence);
-  // The app's label may differ from the ring's at first, because most rings adopt their apps' label only some seconds
-  // after startup. So report a mismatch only after the warm-up.
+  // Most rings adopt the cluster label that their apps use, but only some seconds after startup. Until then the two
+  // labels may differ, so report a mismatch only after the warm-up.
   const keepsOtherLabel = hasOtherLabel(situation) && nowMs - situation.watchedSinceMs > WARM_UP_MS;
   return {
     config: fence.config,

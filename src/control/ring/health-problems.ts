@@ -1,6 +1,6 @@
 /**
- * One fence's observations of ring problems that involve neither foreign members nor fences: dead instances, lost
- * datagrams, wrong addresses and other protocols.
+ * Collects the ring problems that one fence can see, but that neither foreign members nor fences cause. Examples are
+ * dead hash ring instances, lost datagrams, wrong advertised addresses, and other protocols on the gossip port.
  */
 
 import { wallAheadMs } from '../../base/process/clock.ts';
@@ -17,16 +17,16 @@ import type { UnreachableMember } from '../identity/unreachable-members.ts';
 import { REJECTION_ROWS_MAX } from '../telemetry/recent-rejections.ts';
 import { isStale, type ListedHashRing, type ListedInstance, withoutMember } from './orphans.ts';
 
-/** A dskit instance that has no member and has missed its heartbeat. Its strings are not escaped. */
+/** A hash ring instance whose heartbeat is overdue, and that no memberlist member runs. Its strings are not escaped. */
 export interface Orphan extends ListedInstance {
   readonly ring: ListedHashRing;
-  /** How long it has had neither a member nor a heartbeat. */
+  /** How long the instance has been without both a memberlist member and a heartbeat. */
   readonly silentMs: number;
 }
 
 /**
- * If an instance had left together with its member, gossip would show that within this time. An instance that is still
- * listed afterwards was left behind.
+ * When a member leaves, gossip reports within this time that its hash ring instance has left too. An instance that is
+ * still listed after this time was left behind.
  */
 const LEAVE_PROPAGATION_MS = 15_000;
 
@@ -67,8 +67,8 @@ export function orphansOf({ inspection: { gossip }, adoption, context, env }: Fe
 
 export interface HealthProblems {
   /**
-   * Set while this fence's app is isolated, which means that it receives no gossip from any member. These are the other
-   * listed addresses whose apps are isolated too.
+   * An app is isolated if it receives no gossip from any member. While this fence's app is isolated, this field holds
+   * the addresses of the other isolated apps that DNS or the API server lists.
    */
   readonly unmet: readonly string[];
   /** The members from which TCP connections arrive, but no UDP packets. */
@@ -97,9 +97,9 @@ export function healthProblemsOf(fence: FenceState, nowMs: number): HealthProble
 }
 
 /**
- * Detects that the fence's own app advertises a wrong address. Advertising an address that the app does not have is not
- * enough, because NAT may make the app reachable there. The address counts as wrong only if, in addition, no member's
- * UDP acks arrive, or the app is split from its ring.
+ * Detects that the fence's own app advertises a wrong address. NAT may make the app reachable at an address that it
+ * does not have, so such an address is not always wrong. There must also be a symptom: either the app receives no UDP
+ * acks from any member, or the app is split from its ring.
  */
 function ownWrongAddress(
   { inspection: { gossip }, adoption }: FenceState,
@@ -123,8 +123,8 @@ function ownWrongAddress(
 }
 
 /**
- * The app may send some other protocol than gossip to its peers' gossip port. If so, and the fence has never seen
- * gossip, returns an excerpt of that traffic. Only outbound connections count, because anyone can connect to the app.
+ * Detects an app that uses its peers' gossip port for another protocol, and returns an excerpt of that traffic. Returns
+ * undefined if the fence has ever seen gossip. Only outbound connections count, because anyone can connect to the app.
  */
 export function otherProtocolOf({
   inspection: { gossip },
@@ -139,8 +139,9 @@ export function otherProtocolOf({
       ({ direction, reason, excerpt }) =>
         direction === 'outbound' && reason === 'stream_unknown_type' && excerpt !== '',
     );
-  // The traffic counts as ongoing if it was seen recently, or if any outbound connection is still open. The fence
-  // reports a connection only once, and an HTTP/2 connection can last for days.
+  // The app counts as still using the other protocol if the fence saw it recently, or if any outbound connection is
+  // still open. Open connections count because the fence reports each only once, and an HTTP/2 connection can last for
+  // days.
   const goesOn =
     row !== undefined &&
     (path.counts().streamsOutbound > 0 || isWithinWindow(row.lastMs, adoption.evidence.situation()));

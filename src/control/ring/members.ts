@@ -37,7 +37,8 @@ export function classifiedMembers(fence: FenceState, addresses = new MemberAddre
   return gossip.members(nowMs).map((view) => {
     const member = view.app ? { ...view, foreignLabel: undefined } : view;
     const row = rows.get(member.name);
-    // The evidence may be a second older than the gossip view, and the member may have moved since.
+    // `row` holds what the fence has observed about the member, and may be a second older than the member list. Ignore
+    // it if the member has moved to another address since.
     const shown = row?.address === member.address ? row : undefined;
     const isFormer = member.isFormer || gossip.member(member.name)?.mayHaveLeft;
     const standing = reportedOwnership(
@@ -51,9 +52,10 @@ export function classifiedMembers(fence: FenceState, addresses = new MemberAddre
 }
 
 /**
- * Returns the ownership to show in reports. `standing` is based only on the member's advertised address, like the
- * allowlist. A member behind NAT or with several addresses can therefore look as if it were outside the ring, so this
- * function also considers its other addresses.
+ * Returns the member's ownership (ours, foreign or unknown) as reports should show it. The ownership that the caller
+ * passes in is based only on the member's advertised address, as the allowlist is. That can make a member look as if it
+ * were outside the ring, if it is behind NAT or has several addresses. So this function also considers the member's
+ * other addresses.
  */
 function reportedOwnership(member: MemberView, standing: Ownership, addresses: MemberAddresses): Ownership {
   const { isStripped, isMisnamed } = standing;
@@ -70,8 +72,8 @@ function reportedOwnership(member: MemberView, standing: Ownership, addresses: M
 export const INFORMED_FENCES_MAX = 3;
 
 /**
- * Returns the fences with the most complete view. Fences that see foreign members come first, so that no merge is
- * missed. If a fence's app is down, the fence's view is stale, so that fence is a last resort.
+ * Returns the fences that know the most about the ring's members. Fences that see foreign members come first, so that
+ * no merge is missed. A fence whose app is down has a stale member list, so it is used only as a last resort.
  */
 export function informedFences(fences: readonly FenceState[]): FenceState[] {
   const inspecting = fences.filter(({ inspection }) => inspection.gossip !== undefined);
@@ -93,8 +95,8 @@ function countAliveForeignMembers({ inspection: { gossip }, context }: FenceStat
 }
 
 /**
- * Merges the fences' lists into one, with one entry per member. If fences disagree about a member, evidence that it is
- * not ours takes precedence. Evidence that it is ours comes next.
+ * Merges the fences' lists into one, with one entry per member. If fences disagree about a member, evidence that the
+ * member is not ours overrides evidence that it is ours. Both override an entry without evidence.
  */
 export function mergeMembers(lists: readonly (readonly ClassifiedMember[])[]): readonly ClassifiedMember[] {
   if (lists.length === 1) return lists.flat();
@@ -118,9 +120,9 @@ function weightOf({ standing, member }: ClassifiedMember): number {
       return 3;
     case 'own':
       if (member.outside !== undefined) return 4;
-      // Between two fences that both see the member as ours, prefer the view of a peer's fence to that of the member's
-      // own fence (`by: 'app'`). The member's own fence adds the label to outgoing gossip, so only the peers' fences
-      // can see that the member sends it.
+      // The member's own fence (`by: 'app'`) adds the cluster label to outgoing gossip, so only the peers' fences can
+      // see that the member sends the label. So if both kinds of fence classify the member as ours, prefer a peer's
+      // fence.
       return standing.by === 'app' ? 1 : 2;
     case 'unknown':
       return standing.why === 'other_fence' ? 4 : 0;
@@ -139,8 +141,8 @@ export function isPresent({ member, standing }: ClassifiedMember): boolean {
 }
 
 /**
- * Whether another ring's fence responds at a current member's address, while the evidence is not strong enough to raise
- * a merge alarm.
+ * Whether the member is still in the ring and another ring's fence responds at its address. False once the member is
+ * confirmed as foreign, which raises a merge alarm instead.
  */
 export function isBehindOtherFence(judged: ClassifiedMember): boolean {
   return isPresent(judged) && judged.belongs !== 'foreign' && hasForeignFence(judged.shown);

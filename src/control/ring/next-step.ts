@@ -14,32 +14,36 @@ import type { FenceReading } from './fence-reading.ts';
 
 export interface RingStep {
   readonly to: Stage;
-  /** The worst verdict of any fence. */
+  /** Whether it is safe to advance to `to`. This is the worst result that any fence reports. */
   readonly readiness: Readiness;
   /**
-   * `fences` is the number of fences that have not taken the step yet. `safe` is how many of them can take it safely.
+   * `fences` is the number of fences that have not reached the stage `to` yet. `safe` is how many of them can advance
+   * safely.
    */
   readonly fences: number;
   readonly safe: number;
-  /** The objections without duplicates. Those that would cut a member off come first. */
+  /** The reasons not to advance, without duplicates. A reason comes first if it says that a member would be cut off. */
   readonly against: readonly RingObjection[];
   /**
-   * The total number of objections. It can exceed the length of `against`, because each fence keeps only its first
-   * objections.
+   * The total number of reasons not to advance. It can exceed the length of `against`, because each fence keeps only
+   * the start of its own list.
    */
   readonly againstTotal: number;
-  /** The longest expected wait. Set only if every fence just needs more time. */
+  /**
+   * The longest time that any fence expects to wait before it can advance. Set only if every fence just needs more
+   * time.
+   */
   readonly waitMs?: number | undefined;
   /**
-   * Fences set a DSCP mark on their gossip. If those marks do not arrive from some members, this note explains the
-   * resulting risk of the step. It does not block the step.
+   * Fences set a DSCP mark on their gossip. If gossip from some members arrives without the mark, this note explains
+   * why that makes advancing risky. The note does not block the stage change.
    */
   readonly marksNote: string | undefined;
-  /** The other remarks on the step. */
+  /** All notes about the stage change except `marksNote`. */
   readonly notes: readonly string[];
   /**
-   * Whether all fences that have not taken the step yet advance automatically. `waitsFor` is what the first of those
-   * fences is waiting for.
+   * `auto` is true if every fence that is still below the stage `to` is set to advance automatically. `waitsFor` is
+   * what the first of those fences is waiting for.
    */
   readonly auto: boolean;
   readonly waitsFor: string | undefined;
@@ -47,13 +51,16 @@ export interface RingStep {
 
 export interface RingObjection {
   readonly objection: Objection;
-  /** The names of the fences that raise the objection. */
+  /** The names of the fences that report this reason not to advance. */
   readonly fences: readonly string[];
 }
 
 type FenceStep = Step & { readonly fence: string };
 
-/** Returns the next step of the fences that are at the ring's lowest stage. Undefined if they cannot advance. */
+/**
+ * Describes the ring's next stage change. `behind` holds the fences that are at the ring's lowest stage. Returns
+ * undefined if those fences cannot advance.
+ */
 export function nextStepOf(behind: readonly FenceReading[]): RingStep | undefined {
   const steps = behind.flatMap(({ step, config }) => (step === undefined ? [] : { ...step, fence: config.name }));
   const [first] = steps;
@@ -77,8 +84,8 @@ export function nextStepOf(behind: readonly FenceReading[]): RingStep | undefine
 }
 
 /**
- * Returns a key for deduplicating objections. Most fences object to the same member for the same reason, and only the
- * numbers in their texts differ.
+ * Returns a key for deduplicating the reasons not to advance. Most fences report the same problem with the same member,
+ * and only the numbers in their texts differ.
  */
 export function objectionKey({ code, name, address, port }: Objection): string {
   return [code, address, port, name && escapeText(name)].join(' ');

@@ -19,7 +19,7 @@ export interface ListedInstance {
 }
 
 export interface ListedHashRing {
-  /** Its key in dskit's store. */
+  /** The hash ring's key in dskit's KV store. */
   readonly key: string;
   readonly instances: readonly ListedInstance[];
   /**
@@ -51,9 +51,9 @@ export const isStale = (
 ): boolean => nowS - heartbeatS > maxS;
 
 /**
- * Returns the instances that match no member, by name or by address. There is one exception to matching by address. If
- * instances are named after their members, an instance with a stale heartbeat must match by name, because a new member
- * may have taken over its address.
+ * Returns the hash ring instances that have no member. An instance has a member if some member has the same name or the
+ * same address. There is one exception. If the instances are named after their members, the address is not enough for
+ * an instance with a stale heartbeat, because a new member may have taken over that address.
  */
 export function withoutMember<Instance extends ListedInstance>(
   instances: readonly Instance[],
@@ -67,9 +67,9 @@ export function withoutMember<Instance extends ListedInstance>(
 }
 
 /**
- * An instance without a member may still come back, or the app may forget it automatically. Returns how many seconds to
- * wait for that. The result is infinite if a pod with the instance's name exists, and 0 if waiting will not help.
- * `pods` is empty if the pods are unknown.
+ * Returns how many seconds to wait before an instance without a member counts as dead. During that time, the instance
+ * may come back, or the app may forget it automatically. The result is infinite if a pod with the instance's name
+ * exists, and 0 if waiting will not help. `pods` is empty if the pods are unknown.
  */
 export function gracePeriodS(
   { id, isLeaving }: ListedInstance,
@@ -81,9 +81,9 @@ export function gracePeriodS(
   const autoForget = autoForgetS(ring);
   if (autoForget !== undefined) return Math.max(RESTART_MAX_S, autoForget + HEARTBEAT_TIMEOUT_S);
   const unready = pods.filter(({ ready }) => !ready);
-  // The instance has no pod now, but may get one. If instances are named after pods, that is so while an earlier pod of
-  // its StatefulSet is unready, because a StatefulSet creates pods in order. Otherwise the instance could belong to any
-  // unready pod.
+  // The instance has no pod now, but may get one. A StatefulSet creates its pods in order. So if instances are named
+  // after pods, the instance may come back while an earlier pod of its StatefulSet is unready. If instances have other
+  // names, the instance could belong to any unready pod.
   const mayComeBack = ring.instances.some((one) => names.has(one.id))
     ? unready.some(({ name }) => precedes(name, id))
     : isLeaving || unready.length > 0;

@@ -1,6 +1,6 @@
 /**
- * What one fence knows about dskit's partition rings, and which of the app's KV keys the fence cannot parse. Strings
- * are not escaped.
+ * Collects what one fence knows about dskit's partition rings. It also lists the keys in the app's KV store that the
+ * fence cannot parse. Strings are not escaped.
  */
 
 import type { KvKey } from '../../core/gossip/instances.ts';
@@ -18,7 +18,7 @@ export interface PartitionFacts {
   /** The hash ring instances that may own partitions. Empty if `rings` is empty. */
   readonly instances: readonly OwnerInstance[];
   readonly unreadRings: readonly { readonly key: string; readonly reason: CodecReason }[];
-  /** The keys that hold neither a hash ring nor a partition ring. */
+  /** The keys in the app's KV store that hold neither a hash ring nor a partition ring. */
   readonly otherKeys: readonly Pick<KvKey, 'key' | 'codec'>[];
 }
 

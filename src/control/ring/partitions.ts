@@ -2,18 +2,20 @@
  * Checks dskit's partition rings for partitions without a live owner, and for owners that belong to another cluster.
  * Both the fences and `ringfence check` use this. No I/O.
  *
- * This is the observed behaviour of dskit's partition ring and lifecycler when a partition has no live owner:
- * - Tempo queries every partition, so its queries fail whatever the partition's state is. A query with a lookback
- *   period fails for an active partition, and for an inactive one until that period is over.
+ * When a partition has no live owner, dskit was observed to behave as follows:
+ * - Tempo queries every partition, so its queries fail whatever the partition's state is.
+ * - A query with a lookback period fails if the partition is active. If the partition is inactive, the query fails
+ *   until the lookback period is over.
  * - Starting the owner again fixes queries at once. This is the only immediate fix.
- * - Making the partition inactive (`change_state`) does not fix queries. The lifecycler of any other partition deletes
- *   it once it has been inactive for `delete_inactive_partition_after` (13 hours by default), and then queries work.
- * - That deletion never happens while an owner is registered, and an owner that was killed stays registered. No admin
- *   page removes an owner or deletes a partition. The owner must start again, and then remove itself in a graceful
- *   shutdown.
+ * - Making the partition inactive (`change_state`) does not fix queries by itself. They work again once the partition
+ *   is deleted. Any other partition's lifecycler deletes a partition that has been inactive for
+ *   `delete_inactive_partition_after` (13 hours by default).
+ * - A partition is never deleted while it has a registered owner, and an owner that was killed stays registered. No
+ *   admin page removes an owner or deletes a partition. The owner must start again, and then remove itself in a
+ *   graceful shutdown.
  *
- * Ringfence reports a missing owner after 1 minute. It waits 10 minutes if the owner's pod exists, or if the fence has
- * no list of pods.
+ * Ringfence normally reports a missing owner after 1 minute. It waits 10 minutes instead if the owner may come back:
+ * its pod exists, its StatefulSet is waiting for an earlier pod, or the fence has no list of pods.
  */
 
 import { groups } from '../../base/process/group-by.ts';
@@ -40,7 +42,7 @@ export interface OwnerInstance {
   readonly isForeign: boolean;
 }
 
-/** The facts about the cluster, apart from its partition rings. */
+/** The other facts that are needed to check the partition rings. */
 export interface PartitionContext {
   readonly instances: readonly OwnerInstance[];
   /** The members that are alive. `isForeign` means proven to belong to another cluster. */
@@ -62,8 +64,8 @@ export interface UnownedPartition extends Partition {
    */
   readonly pod: string | undefined;
   /**
-   * Whether queries are certain to fail. False if they fail only during the app's lookback period, because that period
-   * may already be over.
+   * Whether queries are certain to fail. This is false if queries fail only until the app's lookback period ends,
+   * because that period may already have ended.
    */
   readonly failsQueries: boolean;
 }
@@ -83,8 +85,8 @@ export interface PartitionProblems {
 }
 
 /**
- * How long a partition may lack a live owner before it is reported, if no pod is expected to own it. This allows for
- * gossip delays.
+ * How long a partition may lack a live owner before Ringfence reports it. The wait allows for gossip delays. If a pod
+ * may still start and own the partition, RESTART_MAX_S applies instead.
  */
 export const UNOWNED_GRACE_S = 60;
 
@@ -108,7 +110,10 @@ interface IdIndex {
   readonly own: ReadonlySet<string>;
   readonly foreign: ReadonlySet<string>;
   readonly heartbeatS: ReadonlyMap<string, number>;
-  /** Whether members are named after their instances or pods, so that a live owner would show as a member. */
+  /**
+   * Whether members are named after their instances or pods. If so, a live partition owner can be found by name in the
+   * member list.
+   */
   readonly haveMembersIds: boolean;
 }
 
@@ -124,8 +129,9 @@ function indexIds({ instances, members, pods, nowS }: PartitionContext): IdIndex
     if (!instance.hasLeft && !isStale(instance, nowS)) live.add(id);
   }
   const haveMembersIds = members.some(({ name }) => instanceIds(name).some((id) => own.has(id)));
-  // An alive member with the owner's name also counts as a live owner. There are two reasons: heartbeats can be turned
-  // off, and a starting owner registers in the partition ring before it registers in the hash ring.
+  // A partition's owner also counts as live if an alive member has its name. Hash ring heartbeats are not enough, for
+  // two reasons. They can be turned off, and a starting owner registers in the partition ring before it registers in
+  // the hash ring.
   for (const { name, isForeign } of members) {
     for (const id of instanceIds(name)) {
       live.add(id);
@@ -141,8 +147,8 @@ function instanceIdOf({ id, partition }: PartitionOwner): string {
 }
 
 /**
- * Owners have no address, and two clusters can use the same IDs. So an owner counts as foreign only if its ID is not
- * also one of ours.
+ * Returns the partition owners that belong to another cluster. An owner has an ID but no address, and two clusters can
+ * use the same IDs. So an owner counts as foreign only if our own cluster does not use its ID too.
  */
 function foreignOwners({ key, owners }: PartitionRing, ids: IdIndex): ForeignOwner[] {
   return owners
@@ -154,9 +160,9 @@ function foreignOwners({ key, owners }: PartitionRing, ids: IdIndex): ForeignOwn
 
 function unownedPartitions(ring: PartitionRing, ids: IdIndex, { pods, nowS }: PartitionContext): UnownedPartition[] {
   const ownerIds = ring.owners.map(instanceIdOf);
-  // Whether we could tell that an owner is alive. The owners' hash ring may be in another KV store, where we cannot see
-  // its heartbeats, and then only a member with the owner's name can show it. If we cannot tell, a registered owner
-  // counts as alive.
+  // Whether we have any way to tell that an owner is alive. The owners' hash ring may be in another KV store, where we
+  // cannot see their heartbeats. The only evidence is then a member that has the owner's name. If we have no way to
+  // tell, every registered owner counts as alive.
   const canSeeOwners = ids.haveMembersIds || ownerIds.some((id) => ids.own.has(id) || ids.foreign.has(id));
   const ownersByPartition = new Map(
     groups(ring.owners, ({ partition }) => String(partition)).map((same) => [same[0].partition, same]),

@@ -50,9 +50,12 @@ interface MergedFences {
   readonly nowMs: number;
   /** When the first of the fences started. */
   readonly startedMs: number;
-  /** Sorted by stage. */
+  /** The ring's fences, lowest stage first. */
   readonly fences: readonly FenceReading[];
-  /** The fence at the lowest stage. Idle fences count only if there are no others. */
+  /**
+   * The fence at the lowest stage. Idle fences, whose app has never opened the gossip port, count only if all fences
+   * are idle.
+   */
   readonly lowest: FenceReading;
   readonly next: RingStep | undefined;
   /** Whether any fence reads gossip. Otherwise members and merges are unknown. */
@@ -60,7 +63,10 @@ interface MergedFences {
   readonly members: readonly ClassifiedMember[];
   /** Member counts by state, from the fence that sees the most alive members. */
   readonly memberStates: ReturnType<GossipView['memberCounts']> | undefined;
-  /** The alive members of unknown ownership that another ring lists too, each with that ring's escaped label. */
+  /**
+   * The alive members that another ring lists too, and whose true ring is unknown. Each value is the other ring's
+   * cluster label, escaped for display.
+   */
   readonly disputed: ReadonlyMap<ClassifiedMember, string>;
   /**
    * The merge alarms, oldest first. Each alarm comes from the fence that saw the foreign member first, because that
@@ -69,21 +75,27 @@ interface MergedFences {
   readonly alarms: readonly MergeAlarm[];
   readonly warnings: readonly MergeWarning[];
   /**
-   * The listed addresses at which a member is missing. An address is included if the app of at least one fence has no
-   * alive member there.
+   * The addresses that DNS or the API server lists, but where a member is missing. A member counts as missing if at
+   * least one fence's app knows no alive member at the address.
    */
   readonly missing: readonly MissingMember[];
-  /** The ring's split, if any, as seen by the fence in the largest half. */
+  /** Set if the ring has split. The description comes from the fence in the largest part of the ring. */
   readonly split: Split | undefined;
   readonly behindNat: readonly MemberBehindNat[];
   readonly suspectInstances: readonly SuspectInstance[];
-  /** The instance IDs that several processes use, from the fence with the most complete view. */
+  /**
+   * Each hash ring instance ID that is in use by several processes. This comes from the fence with the most complete
+   * view of the ring.
+   */
   readonly duplicateIds: readonly DuplicateId[];
-  /** The dead instances without a member, from the fence with the most complete view. */
+  /**
+   * The hash ring instances that have stopped sending heartbeats and belong to no member. This comes from the fence
+   * with the most complete view of the ring.
+   */
   readonly orphans: readonly Orphan[];
-  /** The partition rings, from the fence with the most complete view. */
+  /** The state of dskit's partition rings. This comes from the fence with the most complete view of the gossip. */
   readonly partitions: PartitionFacts;
-  /** Addresses of members that cannot exchange encrypted gossip with an app. */
+  /** The addresses of members that cannot exchange encrypted gossip with the app of at least one of these fences. */
   readonly otherKeys: readonly string[];
   /**
    * One record for each peer address. It comes from the fence that most recently received traffic from that address.
@@ -91,7 +103,10 @@ interface MergedFences {
   readonly peers: readonly PeerRecord[];
   /** The addresses that sent a foreign label within memory.window. */
   readonly foreignPeers: ReadonlySet<string>;
-  /** The escaped names of rejected foreign members, by `foreignNameKey`. Null if several names were seen. */
+  /**
+   * The names of rejected foreign members, escaped for display. The key combines an address and a cluster label
+   * (`foreignNameKey`). The value is null if the fences saw several names for one key.
+   */
   readonly foreignNames: ReadonlyMap<string, string | null>;
   /** The zones of dskit's instances, by address. */
   readonly zones: ReadonlyMap<string | undefined, string>;
@@ -204,8 +219,9 @@ export function foreignNameKey(address: string, label: string): string {
 }
 
 /**
- * Records the names of the foreign members that the fence has seen, but only for addresses whose traffic it has
- * rejected. A single foreign member table may list thousands of other members.
+ * Records the names of the foreign members that the fence has seen. A single member table from another ring may list
+ * thousands of members. So this function records a name only if the fence has rejected traffic from that member's
+ * address.
  */
 function addForeignNames(
   names: Map<string, string | null>,

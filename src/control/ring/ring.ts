@@ -1,7 +1,9 @@
 /**
- * The fences of one ring that run in this process. A sidecar has one fence for its ring. A gateway has one for each of
- * the ring's pods on its node. Each fence keeps its own stage, gossip view and peer table, for two reasons: two apps
- * can disagree, and a fence verifies a peer by the peer's responses to one specific app.
+ * The fences of one ring that run in this process. A sidecar has one fence for its ring. A gateway has one fence for
+ * each of the ring's pods on its node.
+ *
+ * Each fence keeps its own stage, member list and peer table, for two reasons. First, two apps can disagree about the
+ * ring. Second, a fence verifies a peer by watching how that peer responds to the fence's own app.
  */
 
 import type { Clock } from '../../base/process/clock.ts';
@@ -26,12 +28,16 @@ import { createSharedAnswers, type SharedAnswers } from '../probe/shared-answers
 import { ForeignLabelCounters } from '../telemetry/foreign-labels.ts';
 import { mergeFences, type RingReport } from './report.ts';
 
-/** How many foreign labels have their own counter at a time. A gateway's metrics have no capacity for more series. */
+/**
+ * How many foreign cluster labels can have their own counter at a time. A higher limit would give a gateway too many
+ * metric series.
+ */
 export const RING_FOREIGN_LABELS_MAX = 3;
 
 /**
- * If a user lowered a fence's stage and the fence is then removed, the ring remembers that command for this long, so
- * that the leader can still learn of it. It is not kept if the leader has already reported it.
+ * A fence may be removed after a user has lowered its stage. The ring then remembers the user's command for this long,
+ * so that the leader can still learn of it. If the leader has already reported the command, the ring forgets it at
+ * once.
  */
 export const UNREPORTED_STEP_KEPT_MS = 600_000;
 
@@ -45,7 +51,9 @@ interface FenceAnswer {
 }
 
 export class Ring implements FenceRing {
-  /** The ring's key in this process. At a gateway, it also selects the ring's pods. */
+  /**
+   * The ring's name, which identifies the ring in this process. A gateway also uses the name to find the ring's pods.
+   */
   readonly name: string;
   /** The escaped name, as shown to users and in the admin API. */
   readonly id: string;
@@ -95,9 +103,9 @@ export class Ring implements FenceRing {
   }
 
   /**
-   * Returns how long to remember the last manual stage change of a removed fence. A change to a lower stage is kept
-   * only until the leader has had time to learn of it. If it were kept here for longer, deleting the GossipRing would
-   * not reset the ring.
+   * Returns how long the ring remembers a removed fence's last manual stage change. If the change lowered the stage,
+   * the ring remembers it only until the leader has had time to learn of it. Otherwise a user could not reset the ring
+   * by deleting the GossipRing.
    */
   #keptMs(step: ManualStep): number {
     if (step.kind !== 'down') return Number.POSITIVE_INFINITY;
@@ -105,7 +113,9 @@ export class Ring implements FenceRing {
     return isKnown ? 0 : UNREPORTED_STEP_KEPT_MS;
   }
 
-  /** Returns the last `ringfence stage` command of each of the ring's fences in this process. */
+  /**
+   * For each of the ring's fences in this process, returns the last `ringfence stage` command that the fence received.
+   */
   manualSteps(): readonly ManualStep[] {
     const steps = this.#fences.map(({ adoption }) => adoption.machine.manualStep());
     const former =
@@ -121,8 +131,8 @@ export class Ring implements FenceRing {
   }
 
   /**
-   * Returns the ring's last `--fleet` command: the one that this process recorded, or the one in the GossipRing if that
-   * is later.
+   * Returns the ring's last `ringfence stage --fleet` command. This process and the GossipRing each record one, and the
+   * later of the two wins.
    */
   lastFleetStep(): FleetStep | undefined {
     return lastFleetStep([this.recordedFleetStep(), this.leader.fleetStep()]);
@@ -148,15 +158,16 @@ export class Ring implements FenceRing {
    */
   async requestStage(request: StageRequest, among = this.#fences): Promise<readonly FenceAnswer[]> {
     await this.#refresh(request, among);
-    // There is no await between here and the stage changes, so no fence's verdict can change after the check.
+    // There is no await between here and the stage changes. So a fence that passes the safety check below is still safe
+    // when its stage changes.
     if (request.fleet !== undefined && isSuperseded(request.stage, request.fleet, this.lastFleetStep())) {
       return this.#requestsOf(request, among).map(({ fence, machine }) => ({
         fence,
         answer: { ok: false, from: machine.stage(), why: OVERTAKEN_WHY, step: undefined, final: true },
       }));
     }
-    // Order this `--fleet` command after the last command that reached this process, because its sender may not have
-    // known about that one.
+    // The sender of this `--fleet` command may not know about the last command that reached this process. So make sure
+    // that the new command is ordered after the previous one.
     const fleet = request.fleet && orderAfter(this.lastOrder(), request.fleet);
     const requests = this.#requestsOf({ ...request, fleet, isRefreshed: true }, among);
     const refusals = requests.map(({ machine, wanted }) => machine.refusal(wanted));
@@ -181,7 +192,8 @@ export class Ring implements FenceRing {
     return this.#fences
       .filter((fence) => among.includes(fence))
       .map((fence) => {
-        // A fence that translates labels cannot run at `observe`, so it goes to its lowest possible stage.
+        // A fence rewrites nothing at `observe`. If it must add or strip the cluster label for its app, it goes to its
+        // lowest possible stage instead.
         const stage = request.stage === 'observe' ? fence.config.floor : request.stage;
         return { fence, machine: fence.adoption.machine, wanted: { ...request, stage } };
       });

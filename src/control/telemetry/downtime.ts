@@ -7,14 +7,14 @@ import type { Absences, DataPath, FenceContext } from '../../proxy/contract.ts';
 import { spanText, trafficText } from '../adoption/readiness/texts.ts';
 
 /**
- * More downtime than this within an hour needs attention. A restart or a busy node stays below it, even though each
- * outage counts as three seconds longer than it was. That is how long the kernel fallback (the nftables rules that take
- * over from the fence) stays active after the fence is back.
+ * More downtime than this within an hour needs attention. The kernel fallback (the nftables rules that take over from
+ * the fence) stays active for three seconds after the fence is back, and those seconds count as downtime too. Even so,
+ * a restart or a busy node causes less downtime than this.
  */
 export const LONG_DOWNTIME_MS = 30_000;
 /**
- * Downtime below LONG_DOWNTIME_MS appears in the status text for this long. The figures for that downtime are kept for
- * an hour.
+ * If the downtime is less than LONG_DOWNTIME_MS, the status text mentions it only for this long. The recorded counts
+ * and durations are still kept for an hour.
  */
 export const BRIEF_DOWNTIME_SHOWN_MS = 5 * 60_000;
 

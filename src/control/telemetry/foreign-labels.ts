@@ -3,7 +3,7 @@ import type { FenceConfig } from '../../inputs/config/resolve.ts';
 import { FOREIGN_LABELS_MAX, type ForeignLabel, type RecentRejections } from './recent-rejections.ts';
 
 export interface LabelCount {
-  /** Escaped. */
+  /** The cluster label, escaped so that it is safe to print. */
   readonly label: string;
   readonly count: number;
 }
@@ -14,9 +14,9 @@ interface CountingFence {
 }
 
 /**
- * Monotonic counters for each foreign label, which continue as fences come and go. A label keeps its metric series
- * until no fence has seen the label for memory.window. Otherwise a sender of random labels could create new series with
- * every scrape.
+ * Keeps a monotonic counter for each foreign cluster label, even as fences start and stop. A label keeps its metric
+ * series until no fence has seen the label for the duration `memory.window`. If new labels could replace existing
+ * series, a sender of random labels could create new series at every scrape.
  */
 export class ForeignLabelCounters {
   readonly #seriesMax: number;
@@ -47,13 +47,14 @@ export class ForeignLabelCounters {
 
   #sinceLastReading(fence: CountingFence): ForeignLabel[] {
     const before = this.#before.get(fence);
-    // Pass 0 as the time, to include labels that were last seen before memory.window. If such a label reappears, the
-    // fence continues from its old count, so that count must be remembered here to compute the increase.
+    // Pass 0 as the start time, to include labels that have not been seen for longer than `memory.window`. If such a
+    // label reappears, the fence continues from its old count. This class needs that old count to compute the increase.
     const labels = fence.rejections.foreignLabels(0, FOREIGN_LABELS_MAX);
     this.#before.set(fence, new Map(labels.map(({ label, count }) => [label, count])));
     return labels.map((row) => {
       const known = before?.get(row.label) ?? 0;
-      // A lower count means that the fence evicted the label and started counting again.
+      // If the count has dropped since the last read, the fence has evicted the label and restarted its count from
+      // zero.
       const count = row.count < known ? row.count : row.count - known;
       return { ...row, count };
     });

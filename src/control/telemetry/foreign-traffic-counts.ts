@@ -12,8 +12,9 @@ export const FOREIGN_TRAFFIC_WINDOW_MS = 60 * MINUTE_MS;
 export const REJECTED_SENDERS_MAX = 500;
 
 /**
- * The engine thread reports at most 100 rejections a second, and omits the rest. So once this many are reported within
- * one second, some may have been omitted, and the counts are marked as incomplete.
+ * The number of reported rejections per second that counts as a flood. The engine thread reports at most 100 rejections
+ * a second, and omits the rest. At half that rate, some may already have been omitted, so the counts are marked as
+ * incomplete.
  */
 export const FLOOD_PER_SECOND = 50;
 

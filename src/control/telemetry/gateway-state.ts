@@ -19,8 +19,8 @@ export interface GatewayState {
   apiServer(): ApiServerState;
   cluster(): ClusterState;
   /**
-   * The gateway may have grouped pods into one ring that really form several rings. Maps the escaped name of each ring
-   * where that is suspected to the reason.
+   * The gateway may have mistakenly grouped the pods of several rings into one ring. Returns the rings for which it
+   * suspects this, as a map from the ring's escaped name to the reason for the suspicion.
    */
   doubts(): ReadonlyMap<string, string>;
   readonly peerText: PeerText;
@@ -44,9 +44,12 @@ export interface LocalPodState {
   /** `namespace/name`, escaped. */
   readonly name: string;
   readonly state: PodState;
-  /** The cluster labels of the rings that the pod is known to belong to, escaped. */
+  /** The cluster labels of the rings that the pod is known to belong to. Each label is escaped for display. */
   readonly rings: readonly string[];
-  /** Why the pod has no fence, as an escaped clause to print after the pod's name. Undefined if the pod has a fence. */
+  /**
+   * Why the pod has no fence, or undefined if it has one. The text is escaped for display, and is worded to follow the
+   * pod's name.
+   */
   readonly why: string | undefined;
   /** The errors in the pod's settings, in the same form as `why`. */
   readonly faults: readonly string[];
@@ -122,11 +125,11 @@ export interface ClusterRing {
   readonly goal?: string | undefined;
   readonly verdict: WordedAnswer & { readonly code?: string | undefined };
   /**
-   * The ring's findings, most severe first, without permanent notes. Missing if the leader runs an earlier release of
-   * Ringfence.
+   * The ring's findings, most severe first. A finding at level `note` is included only if it can be the ring's
+   * headline. Missing if the leader runs an earlier release of Ringfence.
    */
   readonly findings?: readonly ReportedFinding[] | undefined;
-  /** The step to the next higher stage, with a sentence for each objection to that step. */
+  /** The change to the next higher stage, with a sentence for each reason that blocks it. */
   readonly next?: ClusterStep | undefined;
   /** A summary of rejected traffic. Undefined if nothing was rejected. */
   readonly knocks: WordedAnswer | undefined;
@@ -146,7 +149,10 @@ interface ClusterStep {
   readonly stage: Stage;
   readonly readiness: Readiness;
   readonly against: readonly string[];
-  /** One entry for each sentence in `against`. Missing if the leader runs an earlier release of Ringfence. */
+  /**
+   * `against` has a sentence for each reason that blocks the stage change. This list has the same reasons in
+   * machine-readable form. Missing if the leader runs an earlier release of Ringfence.
+   */
   readonly objections?: readonly { readonly key: string; readonly cuts: boolean }[] | undefined;
   readonly againstTotal: number;
 }

@@ -1,4 +1,7 @@
-/** Describes a rejected peer, to supplement the reason for the rejection. */
+/**
+ * Builds the extra detail about a rejected peer that accompanies the rejection reason, for example that the peer is not
+ * in DNS.
+ */
 
 import { NOT_LISTED_YET } from '../../core/policy/reason.ts';
 import { listingOf, type Source } from '../../core/policy/source.ts';

@@ -41,7 +41,7 @@ export interface RejectionRow extends Pick<Rejection, 'direction' | 'transport' 
 }
 
 export interface ForeignLabel {
-  /** Escaped. */
+  /** The cluster label, escaped for display. */
   readonly label: string;
   readonly count: number;
   readonly lastMs: number;
@@ -136,9 +136,9 @@ export function createRecentRejections({ windowMs }: { readonly windowMs: number
   const labels = new RecentTable<ForeignLabel>(FOREIGN_LABELS_MAX);
   const peers = new RecentTable<number>(FOREIGN_PEERS_MAX);
   /**
-   * Lets `excerpt` find a frame's row in `rows`. A row's key includes the reason for the rejection, which the code that
-   * inspects frames does not know. So this maps a key without the reason (frameKey) to the row of the latest such
-   * frame.
+   * An index that `excerpt` uses to find a frame's row in `rows`. The keys of `rows` include the reason for the
+   * rejection, but the caller of `excerpt` does not know the reason. So this index uses frameKey, which omits the
+   * reason. Each entry points to the row of the latest frame with that key.
    */
   const rowOf = new RecentTable<string>(REJECTION_ROWS_MAX);
   const foreignTraffic = new ForeignTrafficCounts();

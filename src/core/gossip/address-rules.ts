@@ -8,9 +8,9 @@ import type { Members } from './members.ts';
 import type { MergeWatch } from './merge/alarms.ts';
 import type { ForeignTable } from './merge/foreign-table.ts';
 
-/** What the allowlist learns about addresses from gossip. Both lists are sorted. */
+/** Two sorted lists of addresses, which the fence derives from gossip and passes to the allowlist. */
 export interface AddressRules {
-  /** Addresses that have at least one alive member, but no alive member with a name that matches a name pattern. */
+  /** Addresses that have at least one alive member, and where every alive member's name violates `admit.names`. */
   readonly misnamed: readonly string[];
   /**
    * Addresses with several members: either two alive members of ours, or one of ours and a foreign member that sends
@@ -22,14 +22,15 @@ export interface AddressRules {
 export const NO_ADDRESS_RULES: AddressRules = { misnamed: [], shared: [] };
 
 /**
- * The address rules are cached, because computing them iterates over all members. This is the maximum age of the cache
- * once a member has changed.
+ * Computing the address rules iterates over all members, so the result is cached. The cache is used for this long even
+ * if a member changes.
  */
 const CHANGED_AGE_MS = 1_000;
 
 /**
- * The maximum age of the cache if no member has changed. The cache must still expire: a cluster label that arrives from
- * a member's address can make the member foreign, and the member's entry does not change when that happens.
+ * How long the address rules are cached if no member changes. The cache must expire even then. A member can become
+ * foreign because another ring's cluster label arrives from its address, and that does not change its entry in the
+ * member table.
  */
 const AGE_MS = 10_000;
 

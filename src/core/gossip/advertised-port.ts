@@ -18,7 +18,7 @@ type Endpoint = Omit<Tuple, 'name'>;
  * every 1 to 5 seconds.
  */
 export const REACHED_MS = 60_000;
-/** How long to wait for a packet from a member before reporting the bypass. */
+/** How long to wait for a packet from a member before reporting that gossip bypasses the fence. */
 export const FIRST_PACKET_MS = 5_000;
 
 /** Receives the rows of one member table written by the app. */

@@ -24,8 +24,9 @@ export function appLabelAfter(
 }
 
 /**
- * `sends` is the label that the settings expect on the app's frames. If the frames differ, returns one escaped line
- * that lists the settings to correct. Returns undefined if the frames match, or if no frame was seen.
+ * Compares the cluster label on the app's frames (`shown`) with the label that the settings expect (`sends`). If they
+ * differ, returns one escaped line that lists the settings to correct. Returns undefined if they match, or if no frame
+ * was seen.
  */
 export function appLabelMismatch(shown: AppLabel | undefined, sends: LabelMode): string | undefined {
   if (shown === undefined || shown.labelState === sends) return undefined;

@@ -8,8 +8,8 @@ import type { KeyedInstance } from '../protocol/dskit-ring.ts';
 import { BoundedTable } from './bounded.ts';
 
 /**
- * An instance ID is reported as a duplicate once its hash ring entry has switched back to an earlier address `count`
- * times. Each such switch is an overwrite. The ID's record expires `keptMs` after the last one.
+ * An overwrite happens when an instance's hash ring entry switches back to an address that it had before. After `count`
+ * overwrites, the instance ID is reported as a duplicate. The ID's record expires `keptMs` after the last overwrite.
  */
 export const OVERWRITES = { count: 5, keptMs: 90_000 } as const;
 
@@ -30,14 +30,14 @@ interface Contest {
   readonly id: string;
   /** The latest heartbeat of each address, in seconds. */
   readonly heartbeats: Map<string, number>;
-  /** The address of the last new heartbeat. */
+  /** The address of the process that wrote the most recent new heartbeat. */
   writer: string;
   overwrites: number;
   lastMs: number;
 }
 
 export class DuplicateIds {
-  /** An ID has a record here only if its address changed recently. */
+  /** Holds a record only for the hash ring instances whose address changed recently. */
   readonly #contests: BoundedTable<Contest>;
 
   constructor(limit: number) {

@@ -1,9 +1,9 @@
 /**
- * Recognises members and dskit instances that belonged to this ring and have died. DNS and the API server stop listing
- * a dead member's address while gossip still mentions it, so the member would look foreign.
+ * Recognises former members: members and dskit instances that belonged to this ring and have died. DNS and the API
+ * server stop listing a dead member's address while gossip still mentions it, so the member would look foreign.
  *
- * A former member is only exempt from being reported as a suspected merge. Its address is not allowed, and any sign of
- * life ends the exemption.
+ * The only effect is that a former member is not reported as a suspected merge. Its address stays off the allowlist. If
+ * it shows any sign of life, it stops counting as a former member.
  */
 import { createIdentity, type IdentityRules } from '../policy/admission.ts';
 import { instanceIds } from './gossip.ts';
@@ -22,15 +22,23 @@ interface RingHistory {
 }
 
 /**
- * Returns the members and instances that are off the allowlist only because they died. The caller excludes those that
- * are proven foreign.
+ * Returns the members and dskit instances that belonged to this ring, and are off the allowlist only because they died.
+ * The caller excludes those that are confirmed to be foreign.
  *
- * - A member was ours if it was once allowlisted at its address, or has the workload name of an allowlisted member. It
- *   has died if it is dead or left, is suspect and silent, or has been missing from the ring's tables for a minute.
- * - An instance was ours if its address was listed for an alive member, or if it has such a workload name and its
- *   heartbeat stopped before the fence started. It has died if no member is alive at its address, and it sent no
- *   heartbeat from an unlisted address within HEARTBEAT_MS.
- * - A name that violates `admit.names` never counts as ours.
+ * A member belonged to this ring if its address was once on the allowlist, or if it has the same workload name (such as
+ * "ingester") as a member on the allowlist. It has died if any of these is true:
+ * - Its state is dead or left.
+ * - It is suspect and sends nothing.
+ * - It has been missing from the ring's member tables for a minute.
+ *
+ * An instance belonged to this ring if either of these is true:
+ * - DNS or the API server listed its address for an alive member.
+ * - It has the same workload name as a member on the allowlist, and its heartbeat stopped before the fence started.
+ *
+ * An instance has died if no member is alive at its address, and it has sent no heartbeat within HEARTBEAT_MS from an
+ * address that is off the allowlist.
+ *
+ * A name that violates `admit.names` never counts as belonging to this ring.
  */
 export function formerAmong({
   nowMs,
@@ -41,8 +49,8 @@ export function formerAmong({
   heardMs,
 }: RingHistory): (Member | KvInstance)[] {
   const isUnlisted = ({ outside }: Member | KvInstance) => outside === 'address';
-  // There are no former members unless the allowlist comes from DNS or the API server, which drop a dead member's
-  // address. A CIDR still covers that address, so with CIDRs a dead member never looks foreign.
+  // DNS and the API server stop listing a dead member's address, which makes the member look foreign. A CIDR still
+  // covers that address. So if the allowlist has only CIDRs, there is nothing to recognise here.
   if (identity.dns === undefined || !(members.some(isUnlisted) || instances.some(isUnlisted))) return [];
   const { outsideName } = createIdentity({ cidrs: [], names: identity.names });
   const workloads = new Set(members.filter(({ outside }) => outside === undefined).map(({ name }) => workloadOf(name)));
@@ -57,12 +65,12 @@ export function formerAmong({
   }
   const formerInstances = instances.filter(isUnlisted).filter((instance) => {
     const { id, ip, wasListed, atStart, outsideBeatMs, fromOtherRing } = instance;
-    // If the instance died before the fence started, the instance's name is the only evidence that it was ours.
+    // If a dskit instance died before the fence started, only its name can show that it belonged to this ring.
     const wasOurs = wasListed || (atStart && outsideBeatMs === 0 && workloads.has(workloadOf(id)));
     return wasOurs && !fromOtherRing && !inDoubt.has(ip) && !outsideName(id);
   });
-  // Do not count a member as a former member while its address has an instance that has neither left nor been
-  // recognised as a former instance.
+  // A member does not count as a dead member of this ring while a dskit instance at its address is unaccounted for. An
+  // instance is accounted for if it has left or is in `formerInstances`.
   const cleared = new Set(formerInstances);
   for (const one of instances) if (one.state !== 'LEFT' && !cleared.has(one)) inDoubt.add(one.ip);
   const formerMembers = members.filter(isUnlisted).filter(({ name, address, admitted }) => {

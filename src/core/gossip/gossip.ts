@@ -13,13 +13,16 @@ export interface FrameSource {
   readonly direction: Direction;
   readonly transport: Transport;
   readonly kind: Kind;
-  /** The remote member, whichever side dialled. */
+  /** The remote member, regardless of whether that member or our app opened the connection. */
   readonly peer: { readonly address: string; readonly port: number };
-  /** A response on a stream has the label state of its request. */
+  /**
+   * Which kind of cluster label the frame carries, such as ours, a foreign one or none. A response on a stream inherits
+   * this value from its request.
+   */
   readonly labelState: LabelState;
   /** The label's bytes, chosen by the sender; empty without a label. */
   readonly label: Uint8Array;
-  /** Whether the fence rejected the frame, so that none of it reached the other side. */
+  /** Whether the fence rejected the frame, so that none of it reached the recipient. */
   readonly rejected: boolean;
   /** Whether this is the response on a stream, written by the side that accepted the connection. */
   readonly answer: boolean;
@@ -30,7 +33,10 @@ export function isFromPeer({ direction, answer }: Pick<FrameSource, 'direction' 
   return (direction === 'inbound') !== answer;
 }
 
-/** Whether the frame is part of our own ring's gossip: it reached the other side, and carried no foreign label. */
+/**
+ * Whether the frame is part of our own ring's gossip: it reached its recipient, and carried our cluster label or no
+ * label.
+ */
 export function isOwnGossip({ rejected, labelState }: FrameSource): boolean {
   return !rejected && (labelState === 'own' || labelState === 'none');
 }
@@ -42,9 +48,9 @@ export interface AppDemands {
 }
 
 /**
- * If the app itself will refuse an unknown peer's frame, marks the frame as rejected. Otherwise the members listed in
- * the frame would be mistaken for a merge. If the app accepts the frame after all, those members appear later in the
- * app's own gossip.
+ * Marks an unknown peer's frame as rejected if the app itself will refuse that frame. Without this, the fence would
+ * take the members listed in the frame for evidence of a merge. If the app accepts the frame after all, those members
+ * appear later in the app's own gossip.
  */
 export function asAppTreats(
   source: FrameSource,
@@ -58,8 +64,8 @@ export function asAppTreats(
 }
 
 /**
- * Whether a peer wrote the frame under a foreign label. Frames that our app writes under a foreign label are no
- * evidence about other clusters.
+ * Whether a peer sent the frame with a foreign cluster label. If our own app sends a foreign label, that is no evidence
+ * about other clusters.
  */
 export function isForeignGossip(source: FrameSource): boolean {
   return source.labelState === 'foreign' && isFromPeer(source);

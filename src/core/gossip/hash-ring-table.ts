@@ -21,7 +21,7 @@ export interface HashRingRow {
 export const HASH_RINGS: readonly HashRingRow[] = [
   { app: 'Tempo', key: 'ring', page: '/ingester/ring', forgetsAfterMinutes: 'never', holdsData: true },
   { app: 'Tempo', key: 'live-store', page: '/live-store/ring', forgetsAfterMinutes: 2, holdsData: true },
-  // The 10 minutes do not apply to Tempo 2, which never forgets a distributor.
+  // Tempo 2 is an exception to this row: it never forgets a distributor.
   { app: 'Tempo', key: 'distributor', page: '/distributor/ring', forgetsAfterMinutes: 10 },
   { app: 'Tempo', key: 'compactor', page: '/compactor/ring', forgetsAfterMinutes: 2 },
   { app: 'Tempo', key: 'backend-worker', page: '/backend-worker/ring', forgetsAfterMinutes: 2 },
@@ -73,9 +73,9 @@ export const HASH_RINGS: readonly HashRingRow[] = [
 
 /**
  * Returns the entries of HASH_RINGS that may describe the hash ring at `key`, or none for an unknown key. Several apps
- * use the same keys, and gossip does not identify the app. So the ring's other keys (`keysInUse`) narrow the choice:
- * for example, only Loki has a `pattern-ring`. They are ignored if no single app has all of them, which can happen
- * after a merge.
+ * use the same keys, and gossip does not identify the app. So the function narrows the choice with `keysInUse`, the
+ * other keys in the same gossip. For example, only Loki has a `pattern-ring`. It ignores `keysInUse` if no single app
+ * has all of those keys, which can happen after a merge.
  */
 export function hashRingRows(key: string, keysInUse: Iterable<string> = []): readonly HashRingRow[] {
   const rows = rowsWithKey(key);

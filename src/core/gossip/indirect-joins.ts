@@ -19,20 +19,24 @@ export interface IndirectJoin {
   readonly members: readonly Pick<Tuple, 'name' | 'address'>[];
 }
 
-/** The maximum number of joins kept, and of members per join. A peer's join never evicts a join of our own app. */
+/**
+ * The maximum number of recorded joins, and of members in each record. When the table is full, a peer's join never
+ * replaces a join that our own app made.
+ */
 export const JOINS_MAX = 32;
 export const JOIN_MEMBERS_MAX = 8;
 
 /**
- * A restart of our app clears its recorded joins, and is detected when the app lists only itself. But an app may join
- * several times at startup, and still list only itself if the first join reached only the app. So within this time of
- * its last indirect join, the app is not considered to have restarted.
+ * When our app lists only itself, the fence normally concludes that the app has restarted, and clears its recorded
+ * joins. But an app may join several times at startup. If the first join reached only the app itself, the app still
+ * lists only itself in the next join. So for this long after the app's last indirect join, the fence does not conclude
+ * that it has restarted.
  */
 const SAME_START_MS = 2_000;
 
 /**
- * Our app should know any member that has been alive this long. If it lists only itself although there is such a
- * member, it has restarted.
+ * Our app should know every member that has been alive this long. If such a member exists but the app's member table
+ * lists only the app, then the app has restarted.
  */
 const KNOWN_AFTER_MS = 10_000;
 
@@ -59,9 +63,10 @@ export class IndirectJoins {
   }
 
   /**
-   * Checks a complete member table from our own gossip. A peer's table reveals an indirect join if it is part of a join
-   * and lists no member at the peer's address (`listsPeer`). A table in which our app lists only itself may reveal that
-   * the app has restarted, which clears the app's recorded joins.
+   * Checks a complete member table from our ring's gossip. `listsPeer` says whether the table has a member at the
+   * peer's address. If a peer sends its table during a join and `listsPeer` is false, the join is recorded as indirect.
+   * If our app sends a table that lists only the app, the app may have restarted. A restart clears the app's recorded
+   * joins.
    */
   table(source: FrameSource, isJoin: boolean, names: readonly string[], listsPeer: boolean): void {
     const { peer, direction, labelState, atMs } = source;
@@ -71,7 +76,7 @@ export class IndirectJoins {
       return;
     }
     const isOurs = direction === 'outbound';
-    // An inbound table with several members does not show which of them is joining.
+    // If a peer dialled us and its member table lists several members, we cannot tell which of them is joining.
     if (!isJoin || !(isOurs || isAlone)) return;
     if (!isOurs) this.forget((join) => join.direction === 'inbound' && join.members[0]?.name === names[0]);
     const members = names
@@ -84,8 +89,8 @@ export class IndirectJoins {
   }
 
   /**
-   * The app's member table lists only the app itself. Returns whether this means a restart, which it does if the app is
-   * joining again or has forgotten its members.
+   * Called when the app's member table lists only the app itself. Returns whether the app has restarted. It has
+   * restarted if it is joining again, or if it has forgotten the other members.
    */
   #hasAppStarted({ answer, atMs }: FrameSource, isJoin: boolean): boolean {
     if (atMs - this.#joinedMs < SAME_START_MS) return false;

@@ -37,7 +37,7 @@ export interface KvKey {
   readonly deleted: boolean;
   readonly firstSeenMs: number;
   readonly lastSeenMs: number;
-  /** How many of its values could not be read. */
+  /** How many values of this key could not be decoded. */
   readonly unreadable: number;
 }
 
@@ -54,27 +54,27 @@ export interface KvInstance extends RingInstance {
    */
   readonly atStart: boolean;
   /**
-   * Whether the instance was registered long before it first appeared here, which means that it comes from another
-   * ring.
+   * Whether the instance comes from another ring. The fence assumes so if the instance registered long before the fence
+   * first saw it.
    */
   readonly fromOtherRing: boolean;
   /** When a member was last seen at the instance's address, or 0 if never. */
   readonly memberMs: number;
   /**
-   * Whether a source of addresses (DNS or the API server) ever listed the instance's address for an alive member. A
-   * listing counts only if no other member was known at that address.
+   * Whether DNS or the API server ever listed the instance's address while an alive member had that address. This is
+   * not set while several known members have the address.
    */
   readonly wasListed: boolean;
   /** The highest `timestamp` seen, in seconds on the instance's wall clock. Gossip also repeats older timestamps. */
   readonly latestTimestamp: number;
   /** When a new heartbeat last arrived, or 0 if never. */
   readonly heartbeatMs: number;
-  /** When a new heartbeat last arrived while the instance violated the identity rules, or 0 if never. */
+  /** When a new heartbeat last arrived while the instance's name or address did not match the allowlist. 0 if never. */
   readonly outsideBeatMs: number;
   readonly outside: Outside | undefined;
 }
 
-/** Describes which part of a KV pair our app has. */
+/** Describes a KV pair in gossip: whether its value is complete, and which of its instances our app gets to see. */
 interface PairView {
   /** Whether quarantine strips the instance before it reaches the app. */
   strips(instance: RingInstance): boolean;
@@ -88,8 +88,8 @@ interface PairView {
 const JUST_NAMED_MS = 10_000;
 
 /**
- * A new instance appears in gossip as soon as it registers. So if an instance registered this long before it first
- * appeared, it comes from another ring. The value is larger than clock skew and gossip delay.
+ * A new instance appears in gossip as soon as it registers. So if the gap between registration and first appearance
+ * exceeds this limit, the instance comes from another ring. The limit is larger than clock skew and gossip delay.
  */
 const REGISTERED_BEFORE_MS = 10 * 60_000;
 
@@ -126,7 +126,7 @@ export class Instances {
     return this.#instances.evictions;
   }
 
-  /** Records a KV pair from our own gossip. */
+  /** Records a KV pair from the gossip of our own ring. */
   note(pair: KvPair, atMs: number, warmingUp: boolean, view: PairView): void {
     if (pair.key.length > NAME_MAX_CHARS || pair.codec.length > NAME_MAX_CHARS) {
       this.#tooLong++;
@@ -148,7 +148,7 @@ export class Instances {
     }
     if (view.kind !== 'whole_of_app') return;
     for (const instance of this.#instances.values()) {
-      // The app sent its complete KV value. An instance that is missing from the value has left the hash ring.
+      // The app sent its full copy of the hash ring. Any instance that this copy omits has left the hash ring.
       if (instance.key === key && atMs - instance.lastSeenMs > JUST_NAMED_MS) instance.state = 'LEFT';
     }
   }
@@ -169,15 +169,18 @@ export class Instances {
     return this.#instances.values();
   }
 
-  /** Records which instances are at the addresses of alive members. `listed` is the value of IdentityRules.dns. */
+  /**
+   * Records which instances are at the addresses of alive members. `listed` holds the addresses that DNS or the API
+   * server lists for the ring (IdentityRules.dns).
+   */
   match(members: readonly Member[], listed: readonly string[] | undefined, nowMs: number): void {
     if (this.#instances.size === 0) return;
     const aliveAddresses = new Set(members.filter(isAliveOrSuspect).map(({ address }) => address));
     const certain = new Set(listed);
     const seen = new Set<string>();
     for (const { address } of members) {
-      // If several members have had this address, DNS or the API server may still list it for a previous one. The
-      // listing then proves nothing about the instance.
+      // If several members have had this address, DNS or the API server may still list it for an earlier member. The
+      // fact that the address is listed then proves nothing about the instance.
       if (seen.has(address)) certain.delete(address);
       seen.add(address);
     }
@@ -192,8 +195,8 @@ export class Instances {
     this.#identity = identity;
     for (const instance of this.#instances.values()) {
       instance.outside = this.#outside(instance.id, instance.ip);
-      // The instance now satisfies the identity rules, so forget that it sent heartbeats while it did not. That is
-      // normal for a new instance, whose first heartbeats arrive before DNS lists it.
+      // A new instance normally sends its first heartbeats before DNS lists it. So once the instance matches the
+      // allowlist, forget that it sent heartbeats without matching.
       if (instance.outside === undefined) instance.outsideBeatMs = 0;
     }
   }
@@ -221,9 +224,10 @@ export class Instances {
     if (same?.state !== instance.state) this.changes++;
     if (known !== undefined) this.duplicateIds.record(tableKey, instance, known, atMs);
     const isNewHeartbeat = same !== undefined && instance.timestamp > same.latestTimestamp;
-    // Whether the instance has sent a new heartbeat while it violates the identity rules. Just after the fence first
-    // sees an instance, a higher timestamp is not enough, because a peer may be relaying an older heartbeat. The
-    // timestamp must then also be later than that first sighting.
+    // Whether the instance has sent a new heartbeat although its name or address does not match the allowlist. A higher
+    // timestamp normally means a new heartbeat. But just after the fence first sees an instance, peers may still relay
+    // old heartbeats. During that period, the timestamp must also be later than the time when the fence first saw the
+    // instance.
     const beatsOutside =
       same?.outside !== undefined &&
       isNewHeartbeat &&
@@ -266,7 +270,7 @@ function wasElsewhere({ registered }: RingInstance, wallMs: number): boolean {
  */
 export interface ForeignInstances {
   readonly isEmpty: boolean;
-  /** Whether a foreign instance may have this ID. */
+  /** Whether the ID matches a foreign member's name. To be sure that an instance is foreign, use `has`. */
   hasId(id: string): boolean;
   /** Whether the instance is foreign. `address` is `host:port`. */
   has(id: string, address: string): boolean;

@@ -1,7 +1,8 @@
 /**
- * Detects that the fence's gossip keys do not match the ring's. Anyone can send bytes that no key decrypts, so the
- * check relies on the app's own frames. However, a fence in listen mode sees little of what its app sends. Frames from
- * peers therefore count too, but only until the keys have decrypted one frame.
+ * Detects that the fence's gossip keys do not match the ring's keys. Anyone can send bytes that no key decrypts, so the
+ * check relies on the app's own frames. However, in listen mode the fence does not intercept the app's traffic, so it
+ * sees little of what the app sends. Frames from peers therefore count too, but only until the keys have decrypted one
+ * frame.
  */
 import { type FrameSource, isFromPeer, isOwnGossip } from './gossip.ts';
 
@@ -35,7 +36,9 @@ export interface KeyFit {
   fittingPeer(nowMs: number): string | undefined;
 }
 
-/** Calls `onChange` when a frame starts or clears a mismatch. */
+/**
+ * Calls `onChange` when a frame shows that the fence's keys no longer match the ring's keys, or that they match again.
+ */
 export function createKeyFit(onChange: (mismatch: boolean) => void): KeyFit {
   let misses = 0;
   let missedMs = 0;
@@ -48,8 +51,9 @@ export function createKeyFit(onChange: (mismatch: boolean) => void): KeyFit {
       if (!isOwnGossip(source)) return;
       if (opened && isFromPeer(source)) fitting = source;
       if (!isFromPeer(source)) missedApp = !opened;
-      // During a key rotation, peers and the app encrypt with different keys. So a peer's frame that decrypts does not
-      // clear a failure on the app's frames, and one that fails is ignored once any frame has been decrypted.
+      // During a key rotation, peers and the app encrypt with different keys. So ignore a peer's frame in two cases:
+      // - The frame decrypts, but the app's last frame did not.
+      // - The frame does not decrypt, but the keys have already decrypted another frame.
       else if (opened ? missedApp : hasOpened) return;
       const before = mismatch(source.atMs);
       hasOpened ||= opened;

@@ -21,8 +21,9 @@ interface Run {
   count: number;
   lastMs: number;
   /**
-   * When the member first and last sent data over TCP during this run of retried pings, or 0 if never. Pings are also
-   * retried if a member is completely unreachable, so they show that UDP is blocked only while TCP is known to work.
+   * When the member first and last sent data over TCP during this run of retried pings, or 0 if never. The app also
+   * retries pings if a member is completely unreachable. So retries show that UDP is blocked only while TCP is known to
+   * work.
    */
   firstStreamMs: number;
   streamMs: number;
@@ -30,7 +31,10 @@ interface Run {
 
 export class LostDatagrams {
   readonly #runs: BoundedTable<Run & { readonly address: string }>;
-  /** The retried pings of all members combined, because in a large ring the app rarely pings any one member. */
+  /**
+   * The retried pings of all members combined. In a large ring, the app pings each member too rarely to rely on the
+   * counts for single members.
+   */
   #ofAll: Run | undefined;
 
   constructor(limit: number) {

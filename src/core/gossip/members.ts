@@ -1,8 +1,8 @@
 /**
  * Tracks the members in our own gossip, as our app sees them. It follows memberlist's state.go (`aliveNode`,
  * `suspectNode`, `deadNode` and `mergeState`), without timers and refutation. The differences are:
- * - Our app's push/pull rows are its own table, so they are accepted unchanged. Its other messages may move a member to
- *   another address, because the app only repeats what it has accepted.
+ * - The rows in our app's push/pull are the app's own member table, so they are accepted unchanged. The app's other
+ *   messages may move a member to another address, because the app only repeats what it has already accepted.
  * - A member that has been gone for REAPED_MS may return with any incarnation, as after state.go `resetNodes`.
  * - A suspect member stays suspect until gossip clears it or declares it dead.
  */
@@ -35,13 +35,19 @@ export type MemberState = keyof typeof NODE_STATE;
 const STATES = Object.keys(NODE_STATE) as MemberState[];
 
 export interface Member {
-  /** The name as decodeText returns it, so that different names never collide. */
+  /**
+   * The member's name, decoded with decodeText. That function never turns two different byte sequences into the same
+   * string.
+   */
   readonly name: string;
   readonly address: string;
   readonly port: number;
   readonly state: MemberState;
   readonly incarnation: number;
-  /** The versions of memberlist's protocol; undefined when no message carried all six numbers. */
+  /**
+   * The memberlist protocol versions that the member supports. Undefined if no message had a complete Vsn field (six
+   * numbers).
+   */
   readonly protocol: Versions | undefined;
   /** The versions of the app's own protocol on top of memberlist. */
   readonly delegate: Versions | undefined;
@@ -49,17 +55,19 @@ export interface Member {
   readonly meta: Uint8Array;
   readonly firstSeenMs: number;
   /**
-   * Since when gossip has listed the member at `address`. Earlier frames from that address came from a previous owner.
+   * The time at which gossip began to list the member at `address`. Earlier frames from that address came from the
+   * address's previous owner.
    */
   readonly addressSinceMs: number;
-  /** When our own gossip last mentioned the member. */
+  /** When our own ring's gossip last mentioned the member. */
   readonly lastSeenMs: number;
   readonly stateSinceMs: number;
-  /** The identity rule that the member violates, if any. */
+  /** Which kind of rule the member violates, if any: the rule for allowed addresses or the rule for allowed names. */
   readonly outside: Outside | undefined;
   /**
-   * Whether the member has ever satisfied the identity rules at `address`. The current result (`outside`) is not enough
-   * to tell whether it is ours, because DNS drops members that are cut off or not ready.
+   * Whether the member's address and name have ever been allowed while the member was at `address`. The current result
+   * (`outside`) is not enough to tell whether the member is ours, because DNS drops members that are cut off or not
+   * ready.
    */
   readonly admitted: boolean;
   /**
@@ -67,7 +75,10 @@ export interface Member {
    * member's leave message, so reports ignore `outside` while this is set.
    */
   readonly mayHaveLeft?: boolean;
-  /** If another ring's member table introduced this member, the peer that sent the table (other-rings-table.ts). */
+  /**
+   * Set if this member was introduced by another ring's member table. The value is the peer that sent that table
+   * (other-rings-table.ts).
+   */
   readonly broughtBy: FrameSource['peer'] | undefined;
 }
 
@@ -147,8 +158,8 @@ export class Members {
   }
 
   /**
-   * Returns the stored records, not copies. The caller must not change them, and must not keep them beyond the next
-   * message.
+   * Returns the stored records, not copies. The caller must not change them, and must stop using them before the next
+   * gossip message is applied.
    */
   all(): Member[] {
     return this.#table.values();
@@ -179,7 +190,7 @@ export class Members {
   suspect({ atMs, byApp }: Said, { Node, Incarnation }: Accusation): void {
     const known = this.#table.get(Node);
     if (known === undefined || Incarnation < known.incarnation || known.state !== 'alive') return;
-    // Ignore other members' suspicion of our app, because the app refutes it.
+    // If another member suspects our app, ignore the message, because the app will refute it.
     if (this.isApp(Node) && !byApp) return;
     known.incarnation = Incarnation;
     this.#change(known, 'suspect', atMs);
@@ -219,7 +230,10 @@ export class Members {
       if (!names.has(member.name) && atMs - member.lastSeenMs > REAPED_MS) this.#change(member, 'dead', atMs);
   }
 
-  /** Returns all members in any state, except our app under its current or an earlier name. */
+  /**
+   * Returns all members except our app, whatever their state. Entries that have an earlier name of our app are also
+   * left out.
+   */
   others(): Member[] {
     const isApp = ({ name, address, port }: Member) => this.isApp(name) || this.#options.isLocal(address, port);
     return this.#table.values().filter((member) => !isApp(member));
@@ -355,8 +369,8 @@ export class AppName {
   }
 
   /**
-   * Records that the app reported a member as alive. Only the app counts, because what peers report about our address
-   * proves nothing.
+   * Records that the app reported a member as alive. Reports from peers are not recorded, because what a peer says
+   * about our address proves nothing.
    */
   named(name: string, address: string, port: number): void {
     if (this.#isLocal(address, port)) this.#local = name;
@@ -365,37 +379,38 @@ export class AppName {
 }
 
 /**
- * What gossip and the identity rules show about a member or a dskit instance. adoption/readiness/ownership.ts
- * classifies it from these fields.
+ * What the fence knows about a member or a hash ring instance, from gossip and from the rules for allowed addresses and
+ * names. adoption/readiness/ownership.ts uses these fields to decide which ring it belongs to.
  */
 export interface GossipSigns {
   /** Whether it is our own app. */
   readonly app?: boolean | undefined;
   /** If the member or instance belongs to another cluster, that cluster's label. */
   readonly foreignLabel: Uint8Array | undefined;
-  /** Whether the member or instance has both the name and an address of another ring's pod. */
+  /** Whether the member or hash ring instance has the same name and address as a pod of another ring. */
   readonly isOtherPod?: boolean | undefined;
-  /** Whether it belonged to our ring and has died (former-members.ts). */
+  /** Whether the member or hash ring instance belonged to our ring and has died (former-members.ts). */
   readonly isFormer?: boolean | undefined;
   /**
-   * The identity rule that the member or instance violates. If it violates both the address rule and the name rule, the
-   * value is `address`.
+   * Set to `address` if the address of the member or hash ring instance is not allowed, and to `name` if its name is
+   * not allowed. If neither is allowed, the value is `address`.
    */
   readonly outside?: Outside | undefined;
   readonly isMisnamed?: boolean | undefined;
 }
 
-/** A member, combined with what the frames from its address showed. */
+/** A member, together with what the fence has learned from frames that the member's address sent. */
 export interface MemberView extends Member, Omit<GossipSigns, 'outside'> {
   /** Whether it is our own app. */
   readonly app: boolean;
   /**
-   * The label state of the member's own frames. Undefined if it sent us none, or shares its address with other members.
+   * Which kind of cluster label the member's own frames carry, such as ours, a foreign one or none. Undefined if the
+   * member has sent us no frames, or if it shares its address with other members.
    */
   readonly labelState: LabelState | undefined;
   /**
-   * The associated data that the member uses when it encrypts. Undefined in the same cases as `labelState`, or if no
-   * key decrypted the member's frames.
+   * The associated data that the member uses when it encrypts. Undefined if the member has sent us no frames, if it
+   * shares its address with other members, or if no key decrypted its frames.
    */
   readonly sealForm: SealForm | undefined;
   /** When gossip from the member itself last arrived. */
@@ -409,8 +424,8 @@ export function isAliveOrSuspect({ state }: { readonly state: MemberState | unde
 }
 
 /**
- * A member counts as missing from a full member table if its last mention in gossip is this much older than the table.
- * The margin is several times the duration of a push/pull.
+ * A member counts as missing from a full member table if gossip last mentioned the member more than this long before
+ * the table arrived. This margin is several times the duration of a push/pull.
  */
 const FORGOTTEN_MS = 60_000;
 

@@ -1,7 +1,7 @@
 /**
- * Tracks joins that have not succeeded. A fence rejects a join from a pod that has no fence yet, and such a pod rejects
- * a join that carries the label. Many apps join only once, so the fence remembers these peers and retries the join
- * later (identity/join-retries.ts).
+ * Tracks joins that have not succeeded. While a pod has no fence yet, joins can fail in both directions: our fence
+ * rejects the pod's join, and the pod rejects our join because it carries the cluster label. Many apps join only once,
+ * so the fence remembers these peers and retries the join later (identity/join-retries.ts).
  *
  * If gossip is encrypted and the fence has no keys, it knows only of the joins that it rejected itself, and cannot see
  * whether the app has joined again. The finding `join_needs_keys` then stays active for the whole of OPEN_JOIN_MS.
@@ -67,9 +67,9 @@ export class OpenJoins {
   }
 
   /**
-   * Records a complete member table. A join counts as successful only when the app receives the peer's table in
-   * response to its own request. It is not enough that the app sent its table, because the request may have come from
-   * the peer's fence rather than from the peer's app.
+   * Records that a complete member table was read. A join succeeds only when our app sends a request and receives the
+   * peer's table in response. It is not enough that our app answered a request with its own table. That request may
+   * have come from the peer's fence rather than from the peer's app.
    */
   tableRead(source: FrameSource): void {
     if (isOwnGossip(source) && source.direction === 'outbound' && source.answer) this.close(source.peer.address);
@@ -86,7 +86,10 @@ export class OpenJoins {
     return contact;
   }
 
-  /** Keeps an open join for another OPEN_JOIN_MS. If `transport` is given, a missing record is created. */
+  /**
+   * Remembers the failed join with `address` for another OPEN_JOIN_MS. If there is no record of that join and
+   * `transport` is given, creates one.
+   */
   renew(address: string, atMs: number, transport?: Contact['transport']): void {
     const join = this.#joins.get(address) ?? (transport && { address, transport });
     if (join !== undefined) this.#joins.put(address, { ...join, atMs }, false);

@@ -23,22 +23,28 @@ export const PARTITION_RINGS_MAX = 64;
 export const PARTITION_ENTRIES_MAX = 10_000;
 
 /**
- * For this long after an entry changes, `replace` keeps it even if the app's complete KV value disagrees. The app may
- * have sent that value just before the change reached it.
+ * For this long after an entry changes, `replace` keeps the entry even if the app's full copy of the partition ring
+ * disagrees. The app may have sent its copy just before it learnt of the change.
  */
 const JUST_CHANGED_MS = 10_000;
 
 /**
- * How much of a partition ring a KV value contains. A broadcast contains only what changed (`change`). A push/pull
- * contains the complete ring, as known to the peer or the app that sent it.
+ * Says whether a KV value holds a whole partition ring. In a broadcast, the value holds only what changed. In a
+ * push/pull, the value holds the sender's full copy of the ring. The sender is either a peer or our app.
  */
 export type ValueKind = 'change' | 'whole_of_peer' | 'whole_of_app';
 
 export interface GossipedPartitionRing extends PartitionRingDesc {
   readonly key: string;
-  /** When the fence last read a complete value, or 0 if never. Until it has read one, owners may be missing. */
+  /**
+   * When the fence last read a full copy of this partition ring, or 0 if never. Until the fence has read one, some
+   * partition owners may be missing.
+   */
   readonly wholeMs: number;
-  /** The last value that could not be read, or did not fit into the tables. */
+  /**
+   * When and why the fence last failed to read this partition ring. A KV value may be unreadable, or too large for the
+   * tables.
+   */
   readonly unread: { readonly atMs: number; readonly reason: CodecReason } | undefined;
 }
 
@@ -75,8 +81,8 @@ class Entries<Entry extends Partition | PartitionOwner> {
   }
 
   /**
-   * Replaces the entries with the app's complete value. Tombstones are kept even after the app drops them, because they
-   * record when an owner left.
+   * Replaces the entries with those in the app's full copy of the partition ring. Keeps tombstones even after the app
+   * drops them, because they record when a partition's owner left.
    */
   replace(entries: readonly Entry[], atMs: number): void {
     const ofApp = new Map<Entry['id'], Entry>(entries.map((entry) => [entry.id, entry]));
@@ -123,7 +129,10 @@ function emptyRing(key: string, atMs: number): RingState {
 export class PartitionRings {
   readonly #rings = new BoundedTable<RingState>(PARTITION_RINGS_MAX);
 
-  /** Records a pair with PARTITION_RING_CODEC from our own gossip. Returns false if its value could not be read. */
+  /**
+   * Records a key-value pair from our own ring's gossip. The pair's codec must be PARTITION_RING_CODEC. Returns false
+   * if the value could not be read.
+   */
   note({ key, value, deleted }: KvPair, atMs: number, kind: ValueKind): boolean {
     if (deleted) this.#rings.delete(key);
     if (deleted || value.length === 0) return true;

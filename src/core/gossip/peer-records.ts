@@ -21,8 +21,8 @@ const WAYS = 8;
 const LOCK_INT = 0;
 const EVICTIONS = 1;
 /**
- * The header position of the time at which a record was last lost. It counts in doubles, while the other header
- * positions count in 32-bit integers.
+ * The position of a timestamp in the header: when a record was last evicted early or could not be stored. This position
+ * is an index of doubles. The other header positions are indexes of 32-bit integers.
  */
 const LOST_AT = 1;
 /**
@@ -41,8 +41,9 @@ const ADDRESS_AT = 8;
 const READ_TRIES_MAX = 4;
 
 /**
- * The kind of peer that a record is written for. A `proven` peer has recently sent our label, and only another `proven`
- * peer can evict its record. Losing the record of an `unknown` peer is harmless.
+ * The kind of peer that a record is written for. `proven` means that the peer has recently sent our cluster label. Such
+ * a peer's record can be evicted only to store another `proven` peer. Losing the record of an `unknown` peer is
+ * harmless.
  */
 type Writer = 'unknown' | 'member' | 'proven';
 
@@ -68,7 +69,8 @@ export function recordsBytes(slots: number): number {
 }
 
 /**
- * One thread's view of the records in a shared buffer. The buffer must have the size recordsBytes and start out zeroed.
+ * One thread's view of the records in a shared buffer. The buffer must start out zeroed, and `recordsBytes()` gives its
+ * required size.
  */
 export class Records {
   readonly #slots: number;
@@ -105,8 +107,8 @@ export class Records {
    */
   find(place: RecordRef): number {
     const { slot, stamp } = place;
-    // These loads are not atomic, because this code runs for every frame and must be fast. The loads may miss a very
-    // recent change, but `holds` detects that afterwards.
+    // These loads are not atomic, because this code runs for every frame and must be fast. They may miss a very recent
+    // change. The caller detects such a change afterwards, when it calls `holds()`.
     if (slot >= 0) return this.#ints[slot * RECORD_INTS] === stamp ? slot : this.#locate(place);
     return slot === -1 && this.#header[KEYS_GIVEN] === stamp ? -1 : this.#locate(place);
   }
@@ -126,8 +128,8 @@ export class Records {
   }
 
   /**
-   * Finds or creates the record, and locks the table until `close`. Returns -1 if the table is full or the lock is
-   * unavailable. In that case, it counts the record as lost and does not hold the lock.
+   * Finds or creates the record, and returns its slot. The table stays locked until `close` is called. If the table is
+   * full or the lock is unavailable, this method increments the eviction count and returns -1 without holding the lock.
    */
   open(place: RecordRef, nowMs: number, by: Writer): number {
     this.#token = takeLock(this.#header, LOCK_INT, nowMs);
@@ -166,7 +168,9 @@ export class Records {
     return Atomics.load(this.#header, EVICTIONS) >>> 0;
   }
 
-  /** When a record was last lost, ignoring the records of unknown peers. 0 if never. */
+  /**
+   * When a record was last evicted early or could not be stored, or 0 if never. Records of unknown peers do not count.
+   */
   lastLossMs(): number {
     return this.#headerDoubles[LOST_AT] as number;
   }
@@ -194,7 +198,7 @@ export class Records {
     return true;
   }
 
-  /** Searches the bucket, and keeps the result in `place`. */
+  /** Looks up the key of `place` in the hash table, and caches the result in `place`. */
   #locate(place: RecordRef): number {
     const { address, port } = place;
     for (let tries = 0; tries < READ_TRIES_MAX; tries++) {
@@ -258,8 +262,8 @@ export class Records {
   }
 
   /**
-   * Gives a slot a new key. The lock must be held. The stores are atomic, so that the zeroed times are visible before
-   * the key.
+   * Gives a slot a new key, and resets its timestamps to zero. The caller must hold the lock. The key is written with
+   * atomic stores, so that a thread that sees the new key also sees the reset timestamps.
    */
   #rekey(slot: number, address: Uint8Array, port: number): void {
     const at = slot * RECORD_INTS;
@@ -304,8 +308,8 @@ type TimeField = (typeof FIELD)[keyof typeof FIELD];
 export type ReadTime = (field: TimeField) => number;
 
 /**
- * After we send a frame to a peer, a datagram from that peer may count as the response for this long. memberlist's
- * probes finish within ProbeInterval, which is 1 s for a LAN and 5 s for a WAN.
+ * How long after we send a frame a datagram from the same peer may count as the response. memberlist's probes finish
+ * within ProbeInterval, which is 1 s for a LAN and 5 s for a WAN.
  */
 export const ANSWER_WINDOW_MS = 5_000;
 
@@ -315,9 +319,10 @@ export class RecordRef {
   readonly address: Uint8Array;
   readonly port: number;
   /**
-   * The cached result of the last search. A slot number is valid while that slot's sequence number equals `stamp`. -1
-   * means that there is no record, and is valid while the KEYS_GIVEN counter equals `stamp`. -2 means that nothing is
-   * cached.
+   * The cached result of the last search:
+   * - 0 or more: the record's slot. This is valid while the slot's sequence number equals `stamp`.
+   * - -1: there is no record. This is valid while the KEYS_GIVEN counter equals `stamp`.
+   * - -2: nothing is cached.
    */
   slot = -2;
   stamp = 0;
@@ -328,14 +333,20 @@ export class RecordRef {
   }
 }
 
-/** How long evidence stays valid and protects its record from eviction. */
+/**
+ * How long an observation about a peer, such as the label that it sent, stays valid. During that time, the observation
+ * protects the peer's record from eviction.
+ */
 interface RecordLife {
   readonly windowMs: number;
-  /** The lifetime of evidence of a foreign label. */
+  /** How long the fence remembers that a peer sent another ring's cluster label. */
   readonly foreignMs: number;
 }
 
-/** Ranks that worthOf adds to a record's newest timestamp. Each is far larger than any timestamp. */
+/**
+ * Eviction priorities. `worthOf` adds one of them to a record's newest timestamp. Each is far larger than any
+ * timestamp, so the timestamp only breaks ties.
+ */
 const UNLABELLED = 2 ** 46;
 const FOREIGN = 2 ** 48;
 const AWAITED = 2 ** 50;
@@ -353,7 +364,8 @@ function worthOf(time: ReadTime, nowMs: number, { windowMs, foreignMs }: RecordL
   const unlabelled = time(FIELD.unlabelled);
   const newest = Math.max(own, sent, foreign, unlabelled, time(FIELD.none));
   if (nowMs - newest > Math.max(windowMs, foreignMs, ANSWER_WINDOW_MS)) return 0;
-  // Peers that sent our label rank highest. An unknown peer cannot reach this rank, so these records survive any flood.
+  // Peers that sent our cluster label are evicted last. An unknown peer never gets this priority, so a flood of unknown
+  // peers cannot evict them.
   if (own > 0 && nowMs - own <= windowMs) return PROVEN + newest;
   // A flood of inbound connections from unknown peers must not evict peers that owe us a response.
   if (sent > 0 && nowMs - sent <= ANSWER_WINDOW_MS) return AWAITED + newest;
@@ -404,7 +416,7 @@ export function releaseLock(cells: Int32Array, at: number, token: number): void 
 
 const WORD_BITS = 32;
 
-/** Returns the size in bytes of the bitmap for `slots`, which is a multiple of 8. */
+/** Returns the size of the UsedSlots bitmap in bytes. `slots` is a multiple of 8. */
 export function usedSlotsBytes(slots: number): number {
   return Math.ceil(slots / WORD_BITS) * 4;
 }
@@ -416,7 +428,10 @@ export function usedSlotsBytes(slots: number): number {
 export class UsedSlots {
   readonly #words: Int32Array;
 
-  /** Uses `usedSlotsBytes(slots)` zeroed bytes from `offset`, a multiple of 4. */
+  /**
+   * The bitmap occupies `usedSlotsBytes(slots)` bytes of `buffer`, which must start out zeroed. It begins at `offset`,
+   * which must be a multiple of 4.
+   */
   constructor(buffer: ArrayBufferLike, offset: number, slots: number) {
     this.#words = new Int32Array(buffer, offset, usedSlotsBytes(slots) / 4);
   }
@@ -425,7 +440,7 @@ export class UsedSlots {
     Atomics.or(this.#words, Math.floor(slot / WORD_BITS), 1 << (slot % WORD_BITS));
   }
 
-  /** May miss a slot that another thread is just adding. */
+  /** Calls `visit` for each used slot. It may miss a slot that another thread adds at the same time. */
   each(visit: (slot: number) => void): void {
     for (let word = 0; word < this.#words.length; word++) {
       for (let bits = this.#words[word] as number; bits !== 0; bits &= bits - 1) {

@@ -1,22 +1,24 @@
 /**
- * The peer table records which labels each peer sent, and where frames were sent to. It has a fixed size, its entries
- * expire, and all threads share it (peer-records.ts).
+ * The peer table records which cluster labels each peer has sent, and the destinations of our own frames. The table has
+ * a fixed size, its entries expire, and all threads share it (peer-records.ts).
  *
- * Callers must record only evidence that a single spoofed datagram cannot fake: completed TCP handshakes, and datagrams
- * with our label that respond to ours. The exception is unlabelled frames from allowlisted peers. These are counted
- * even if they may be spoofed, because all they can do is block the step to `enforce`.
+ * Callers must record only evidence that a single spoofed datagram cannot fake. A completed TCP handshake qualifies. So
+ * does a datagram that has our label and responds to one that we sent.
+ *
+ * There is one exception. The table counts unlabelled frames from allowlisted peers even if they may be spoofed,
+ * because at worst they stop the ring from advancing to `enforce`.
  */
 import { formatAddress } from '../protocol/address.ts';
 import { ANSWER_WINDOW_MS, FIELD, type ReadTime, RecordRef, Records, recordsBytes, slotsFor } from './peer-records.ts';
 
 export interface PeerTableOptions {
-  /** How many peers the table is sized for. */
+  /** The expected number of peers, which determines the table's size. */
   readonly peers: number;
   /** How long evidence of our own label stays valid. */
   readonly windowMs: number;
   /**
-   * How long evidence of a foreign label stays valid. This is only seconds, because a reused address may become ours
-   * again.
+   * How long evidence of a foreign label stays valid. This is only a few seconds, because the address may be reassigned
+   * to a member of our ring.
    */
   readonly foreignMs: number;
 }
@@ -28,8 +30,8 @@ export type Evidence = 'own' | 'none' | 'foreign';
 export interface PeerRecord {
   readonly address: string;
   /**
-   * 0 if this record says which labels the address sent. Any other value means that the record says when we last sent a
-   * frame to this port of the address.
+   * There are two kinds of record. If `port` is 0, the record says which cluster labels the address sent. Otherwise the
+   * record says when we last sent a frame to this address and port.
    */
   readonly port: number;
   readonly proven: boolean;
@@ -40,8 +42,8 @@ export interface PeerRecord {
   readonly lastForeignMs: number;
   readonly lastSentMs: number;
   /**
-   * The peer's unlabelled frames, spoofed or not. The count restarts after a whole window without such a frame.
-   * Undefined if there were none within the window.
+   * Counts the unlabelled frames from the peer, including any that were spoofed. If no such frame arrives for
+   * `windowMs`, this becomes undefined and the count restarts. It is also undefined before the first such frame.
    */
   readonly unlabelled: { readonly count: number; readonly sinceMs: number; readonly lastMs: number } | undefined;
 }
@@ -94,11 +96,11 @@ export interface PeerTable {
    * address, without the records of the ports that we sent frames to. Those are numerous when the app answers a flood.
    */
   records(nowMs: number, only?: 'addresses'): PeerRecord[];
-  /** The number of records that were evicted before they expired, or could not be stored. */
+  /** How often the table has evicted an unexpired record or failed to store a new one. */
   evictions(): number;
   /**
-   * When the table last evicted evidence about a member, or 0 if never. Evidence about unknown peers does not count.
-   * The table is complete from that time on.
+   * When the table last evicted evidence about a member, or 0 if never. No evidence about a member has been lost since
+   * then. Evictions of unknown peers do not count.
    */
   lastLossMs(): number;
 }
@@ -195,7 +197,7 @@ function memoryOf(bits: number): Memory {
  */
 const MEMORY_TRIES_MAX = 4;
 
-/** The bits of a Memory. */
+/** One bit flag for each field of the `Memory` interface. */
 export const MEMORY = { proven: 1, foreign: 2, ambiguous: 4 } as const;
 
 /**
@@ -269,8 +271,8 @@ export class PeerHandle {
   sent(nowMs: number): void {
     const records = this.#records;
     const found = records.find(this.#port);
-    // This read is not validated with `holds`. If the record was just given to another peer, we may skip a write by
-    // mistake, but the next frame then does the write.
+    // Another thread may just have reused the record for a different peer, and this read does not check for that with
+    // `records.holds`. At worst we skip one write by mistake, and the next frame does the write.
     const sentAt = found < 0 ? 0 : records.time(found, FIELD.sent);
     if (sentAt > 0 && nowMs - sentAt < this.#freshMs) return;
     const slot = records.open(this.#port, nowMs, 'unknown');
@@ -321,8 +323,8 @@ export class PeerHandle {
 }
 
 /**
- * Records a switch between our label and a foreign one. One switch means that the address was reused. Two within the
- * window mean that two members share the address, through NAT or a host network.
+ * Records that an address has switched between our cluster label and a foreign one. One switch means that the address
+ * was reused. Two switches within `windowMs` mean that two members share the address, through NAT or a host network.
  */
 function noteSwitch(
   records: Records,

@@ -36,7 +36,7 @@ import type { GossipView, ReadTable } from './view.ts';
 interface Inspected {
   /** The number of messages or push/pull rows that were read. */
   readonly messages: number;
-  /** Why parts could not be read. As in memberlist, the readable parts still count. */
+  /** The reasons why parts of the frame could not be read. The readable parts are still processed, as in memberlist. */
   readonly failures: readonly CodecFailure[];
   /** Returns a human-readable summary of the frame. It is built on demand, because few summaries are ever shown. */
   readonly excerpt: () => string;
@@ -56,8 +56,8 @@ export function inspectPacket(
   const opened = looksEncrypted(bytes) ? (open?.(source, bytes) ?? failed('no_key', 0)) : undefined;
   const form = opened?.ok === true ? opened.value.form : undefined;
   const plain = opened?.ok === true ? opened.value.plain : bytes;
-  // A ping that a fence sent itself says nothing about whether that fence's app uses labels or how it encrypts, so it
-  // is not recorded as a frame from that member.
+  // A fence also sends pings of its own. They do not show whether its app uses labels or how the app encrypts, so do
+  // not record them as frames from that member.
   if (!isFencePing(plain)) gossip.frame(source, form);
   if (bytes.length > maxBytes) return unread(failed('expanded_limit', maxBytes), bytes);
   if (opened?.ok === false) return unread(opened, bytes);
@@ -101,14 +101,14 @@ function unread(failure: CodecFailure, bytes: Uint8Array): Inspected {
 }
 
 /**
- * How far out of date the gossip view's record of a sender may be, if it sends only packets that inspection skips
- * (isSkipped). Allowing this lag avoids an update for every packet of a busy peer.
+ * A busy peer may send only packets that inspection skips (isSkipped). Its record in the gossip view may then be out of
+ * date by this much, so that the record need not be updated for every packet.
  */
 export const SENDER_FRESH_MS = 100;
 
 /**
- * Whether inspection reads user messages. It does so only on dskit's own transport, because only there are user
- * messages certain to hold dskit's KV pairs.
+ * Whether inspection reads user messages. It reads them only on dskit's own transport. On other transports, a user
+ * message may hold something other than a dskit KV pair.
  */
 export function readsUserMessages({ transport }: Pick<FrameSource, 'transport'>): boolean {
   return transport === 'dskit';
@@ -208,22 +208,25 @@ export interface StreamBudget {
 }
 
 /**
- * Enough for a push/pull that lists thousands of members and has the largest user state, and for the largest encrypted
- * message.
+ * These limits are high enough for a push/pull with thousands of members and the largest user state. They also allow
+ * the largest encrypted message.
  */
 export const STREAM_BUDGET: StreamBudget = {
   maxBytes: 2 * SEALED_STREAM_MAX_BYTES,
   sealedBytes: SEALED_STREAM_MAX_BYTES,
 };
 
-/** The maximum number of failures listed. A stream has one message, so there is usually at most one. */
+/**
+ * The maximum number of decoding failures that are reported for one stream. A stream has one message, so there is
+ * usually at most one failure.
+ */
 const FAILURES_MAX = 8;
 /**
  * The maximum number of member names collected from one push/pull. The largest known rings have a few thousand members.
  */
 const TABLE_NAMES_MAX = 10_000;
 
-/** Reads a stream's request, or its answer (source.answer). */
+/** Reads the request on a stream, or the response if `source.answer` is true. */
 export function createStreamInspection(
   gossip: GossipView,
   source: FrameSource,
@@ -325,8 +328,8 @@ class StreamInspection {
   }
 
   #noteFrame(start: Uint8Array, form: SealForm | undefined): void {
-    // A ping that a fence sent itself says nothing about whether that fence's app uses labels or how it encrypts, so it
-    // is not recorded as a frame from that member.
+    // A fence also sends pings of its own. They do not show whether its app uses labels or how the app encrypts, so do
+    // not record them as frames from that member.
     if (!isFencePing(start)) this.#gossip.frame(this.#source, form);
   }
 
@@ -437,8 +440,8 @@ export function createStreamInterest(source: Pick<FrameSource, 'transport'>): St
 }
 
 /**
- * Finds where the part of a stream that inspection needs ends. It runs on the data path, where slow work delays
- * packets, so it skips over a push/pull's member rows and never decrypts or decompresses (15 KB can decompress to 20
+ * Determines how many bytes of a stream inspection needs. This class runs on the data path, where slow work delays
+ * packets. So it skips over a push/pull's member rows, and never decrypts or decompresses (15 KB can decompress to 20
  * MB).
  */
 class StreamInterest {

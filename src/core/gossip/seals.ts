@@ -13,14 +13,18 @@ import { BoundedTable } from './bounded.ts';
 import { type FrameSource, isFromPeer, isOwnGossip } from './gossip.ts';
 
 /**
- * Whether the receiver could decrypt what the sender encrypted, according to the receiver's last conclusive response.
+ * Whether the receiver could decrypt what the sender encrypted. Only some responses reveal this, and the latest of
+ * those decides.
  */
 type SealVerdict = 'opened' | 'refused' | 'unknown';
 
 /** What the fence observed about encrypted gossip with one address, within the last `windowMs`. */
 export interface SealedPeer {
   readonly address: string;
-  /** Whether the peer's encrypted frames carried our label. Undefined if only responses were seen. */
+  /**
+   * Whether the peer's encrypted frames carried our cluster label. Undefined if the fence has seen only the peer's
+   * responses on streams, which never carry a label.
+   */
   readonly frames: 'labelled' | 'unlabelled' | 'both' | undefined;
   /** Whether the app decrypted the peer's streams. */
   readonly byApp: SealVerdict;
@@ -35,9 +39,12 @@ export interface SealedPeer {
 }
 
 interface SealsOptions {
-  /** The maximum number of addresses remembered. Addresses without a conclusive response are evicted first. */
+  /**
+   * The maximum number of addresses to remember. An address is evicted first if no response has shown whether
+   * decryption succeeded.
+   */
   readonly peers: number;
-  /** How long evidence stays valid. */
+  /** How long an observed frame or response counts towards a peer's state. */
   readonly windowMs: number;
   /** Called when a peer's state changes to `apart`. */
   onApart(peer: SealedPeer): void;
@@ -161,7 +168,10 @@ interface SealingHere {
   readonly reseal: boolean;
 }
 
-/** Describes a peer that is `apart`, in one sentence. */
+/**
+ * Returns one sentence which explains that the app cannot decrypt a peer's gossip, or that the peer cannot decrypt the
+ * app's.
+ */
 export function apartText({ address, byApp, byPeer, frames }: SealedPeer, here: SealingHere): string {
   const who = [
     ...(byApp === 'refused' ? [`the app could not decrypt gossip from ${address}`] : []),

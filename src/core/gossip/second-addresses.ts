@@ -35,9 +35,9 @@ export class SecondAddresses {
   }
 
   /**
-   * If a ping came from an address that its sender does not advertise, records that as the sender's second address. The
-   * name and advertised address inside the ping must both match a known member, because another ring may have a member
-   * with the same name.
+   * If a ping came from an address that its sender does not advertise, records the source address as a second address
+   * of that member. The name and advertised address inside the ping must both match a known member, because another
+   * ring may have a member with the same name.
    */
   ping(source: FrameSource, { SourceNode, SourceAddr }: MessageOf<'ping' | 'indirectPing'>): void {
     if (!isFromPeer(source) || source.labelState === 'foreign') return;
@@ -47,9 +47,9 @@ export class SecondAddresses {
   }
 
   /**
-   * Handles a peer's push/pull that reached our app. `names` are the members that it lists, and `listsPeer` is true if
-   * one of them advertises the address that it came from. A push/pull always lists its own sender, so if none does,
-   * that address is a second address of one of these members.
+   * Handles a peer's push/pull that reached our app. `names` are the members that the push/pull lists. `listsPeer` is
+   * true if one of those members advertises the push/pull's source address. A push/pull always lists its own sender. So
+   * if `listsPeer` is false, one of the listed members sends from an address that it does not advertise.
    */
   table(source: FrameSource, names: readonly string[], listsPeer: boolean): void {
     const { address } = source.peer;

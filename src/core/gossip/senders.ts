@@ -4,11 +4,14 @@ import type { SealForm } from '../protocol/encryption.ts';
 import { BoundedTable } from './bounded.ts';
 import { endpointKey, type FrameSource, isFromPeer, isOwnGossip } from './gossip.ts';
 
-/** What is known about one sender. Each time refers to the last matching frame, and is 0 if there was none. */
+/** What is known about one sender. A timestamp is 0 if the sender has never sent a frame of that kind. */
 interface SenderRecord {
-  /** The label state of the last frame that could carry a label. A response on a stream cannot. */
+  /**
+   * Which cluster label the last frame had: ours, a foreign one, none, and so on. Responses on a TCP stream are
+   * ignored, because they never carry a label.
+   */
   labelState: LabelState | undefined;
-  /** The associated data of the last frame that a key decrypted. */
+  /** Whether the associated data of the last decrypted frame included the cluster label. */
   sealForm: SealForm | undefined;
   /**
    * Whether the last decrypted frame had a label but no associated data. This means that a fence added the label after
@@ -18,9 +21,11 @@ interface SenderRecord {
   ownLabelMs: number;
   /** When the sender last sent our own ring's gossip, in any frame. */
   ownMs: number;
-  /** When it last sent our own ring's gossip over TCP. */
+  /** When the sender last sent our own ring's gossip over TCP. */
   ownStreamMs: number;
-  /** When it last sent our own ring's gossip in a frame that could carry a label. */
+  /**
+   * When the sender last sent our own ring's gossip, not counting responses on a TCP stream, which never carry a label.
+   */
   ownRequestMs: number;
   lastMs: number;
 }
@@ -47,7 +52,10 @@ export class SenderTable {
     return this.#table.evictions;
   }
 
-  /** Records a frame from a peer. `form` is its associated data, if a key decrypted it. */
+  /**
+   * Records a frame from a peer. If the frame was decrypted, `form` says whether its associated data included the
+   * cluster label.
+   */
   frame(source: FrameSource, form: SealForm | undefined): void {
     if (!isFromPeer(source)) return;
     const { address, port } = source.peer;

@@ -18,14 +18,14 @@ const ACCUSERS_MAX = 8;
 export interface FlappingMember {
   readonly name: string;
   readonly address: string;
-  /** How many suspicions it has refuted. */
+  /** How many suspicions the member has refuted. */
   readonly count: number;
   /** The times of the first and the last suspicion. */
   readonly sinceMs: number;
   readonly lastMs: number;
   /**
-   * The members that suspected it. Empty if the suspicions were seen only in member tables, which do not identify the
-   * accuser.
+   * The members that suspected this member. Empty if the suspicions were seen only in member tables, which do not
+   * identify the accuser.
    */
   readonly accusers: readonly string[];
 }
@@ -62,8 +62,8 @@ export class Suspicions {
   }
 
   /**
-   * Records an accusation. Call this before passing it to `Members`, because it is compared with the member's previous
-   * state and incarnation number.
+   * Records an accusation. This method compares the accusation with the member's previous state and incarnation number,
+   * so call it before `Members` applies the accusation.
    */
   record({ name, incarnation, accuser, atMs }: Accusation): void {
     const member = this.#members.get(name);

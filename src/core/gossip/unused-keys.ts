@@ -8,7 +8,7 @@ import { HEARTBEAT_MS, type KvInstance } from './instances.ts';
 
 type Heartbeat = Pick<KvInstance, 'key' | 'state' | 'latestTimestamp'>;
 
-/** The keys in which some instance has a recent heartbeat. */
+/** Returns the KV keys of the hash rings in which at least one instance has a recent heartbeat. */
 export function keysWithHeartbeats(instances: readonly Heartbeat[], wallMs: number): ReadonlySet<string> {
   const recent = instances.filter(
     ({ state, latestTimestamp }) => state !== 'LEFT' && wallMs - latestTimestamp * 1_000 <= HEARTBEAT_MS,
@@ -17,10 +17,10 @@ export function keysWithHeartbeats(instances: readonly Heartbeat[], wallMs: numb
 }
 
 /**
- * Returns the KV keys of hash rings that no component appears to use any more, because none of their instances sends
- * heartbeats. A silent hash ring that holds data (ingesters) may be an outage instead, and gossip does not show whether
- * anything still reads it. It therefore counts as unused only if another hash ring that holds data has heartbeats, and
- * so has replaced it.
+ * Returns the KV keys of the hash rings that appear to be unused, because none of their instances sends heartbeats.
+ * Hash rings that hold data, such as the ingesters' hash ring, need more evidence. Their missing heartbeats may mean an
+ * outage, and gossip does not show whether anything still reads them. Such a hash ring counts as unused only if it
+ * appears to have a replacement: another hash ring that holds data and has heartbeats.
  */
 export function unusedKeys(instances: readonly Heartbeat[], wallMs: number): ReadonlySet<string> {
   const live = keysWithHeartbeats(instances, wallMs);

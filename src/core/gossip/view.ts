@@ -66,7 +66,9 @@ import { Suspicions } from './suspicions.ts';
 import { WrongAddresses } from './wrong-addresses.ts';
 
 export interface GossipViewOptions {
-  /** When the fence started: the warm-up (MergeWatch) counts from here. */
+  /**
+   * When the fence started. For the next `warmUpMs`, the fence is still learning which members are ours (MergeWatch).
+   */
   readonly startedMs: number;
   /** Whether the app was already gossiping when the fence started. Defaults to false. */
   readonly foundRunning?: boolean | undefined;
@@ -102,8 +104,8 @@ export interface GossipViewOptions {
    */
   quarantining?(): boolean;
   /**
-   * Which members quarantine strips. By default, it strips every member that gossip or the identity rules show to be
-   * foreign.
+   * Which members quarantine strips. By default, it strips every foreign member, whether gossip or the allowlist shows
+   * that the member is foreign.
    */
   quarantineScope?(): { readonly byGossip: boolean; readonly pods: OtherPods };
 }
@@ -192,8 +194,8 @@ export class GossipView {
   #otherPodSighting: Contact | undefined;
   #declaredLeft: QuarantineScope['declaredLeft'];
   /**
-   * The most recent member or dskit instance that the fence found in its app's state although it belongs to another
-   * ring's pod.
+   * The app's state may contain members or dskit instances that belong to another ring's pods. This is the one that the
+   * fence found most recently.
    */
   lastMet: { readonly name: string; readonly address: string; readonly atMs: number } | undefined;
   /** The members in our own gossip that may belong, or are proven to belong, to another cluster. */
@@ -208,8 +210,8 @@ export class GossipView {
   readonly wrongAddresses: WrongAddresses;
   readonly suspicions: Suspicions;
   /**
-   * When our own gossip last arrived from a peer, or 0 if never. Gossip counts even if the fence could not read it.
-   * Pings from fences do not count.
+   * The last time that a peer sent us gossip of our own ring, or 0 if never. Gossip counts even if the fence could not
+   * read it. Pings from fences do not count.
    */
   readonly heardMs = () => this.#heardMs;
   /** When a complete member table was last read, or 0 if never. The table of a joining member does not count. */
@@ -235,8 +237,8 @@ export class GossipView {
    */
   readonly secondAddress = (address: string) => this.#secondAddresses.of(address);
   /**
-   * When the address last pinged the app with our label over TCP, which cannot be spoofed, or 0 if never. The sender is
-   * a member or its fence.
+   * Returns the time of the last TCP ping with our label from this address to the app, or 0 if there was none. Only TCP
+   * counts, because its source address cannot be spoofed. The sender is a member or that member's fence.
    */
   readonly labelledPingMs = (address: string) => this.#labelledPings.get(address) ?? 0;
   /** When the member last pinged the app from any address, or 0 if never. */
@@ -408,8 +410,8 @@ export class GossipView {
   }
 
   /**
-   * Records those of the app's dskit instances that belong to other rings' pods. Quarantine can mark an instance as
-   * LEFT only if the fence knows the instance.
+   * Takes the dskit instances that the app knows, and records any that belong to another ring's pod. Quarantine can
+   * mark an instance as LEFT only if the fence knows the instance.
    */
   appInstances(instances: readonly KeyedInstance[], atMs: number): void {
     const pods = this.#otherPods();
@@ -449,9 +451,10 @@ export class GossipView {
   }
 
   /**
-   * Returns a function that says what gossip shows about whether a member or dskit instance belongs to our ring, as of
-   * `nowMs`. It looks up by name and address, so it also works for a member that only a peer knows. The view's tables
-   * are iterated only once, however often the function is called.
+   * Returns a look-up function for members and dskit instances. That function returns the evidence from gossip, as of
+   * `nowMs`, for whether the member or instance belongs to our ring. It takes a name and an address, so it also works
+   * for a member that only a peer knows. The view's tables are iterated only once, however often the function is
+   * called.
    */
   signs(nowMs: number): (name: string, address: string | undefined) => GossipSigns {
     this.#prune(nowMs);
@@ -532,8 +535,9 @@ export class GossipView {
   }
 
   /**
-   * Returns the suspected merges. With `includePending`, it also returns those that are still in their grace period.
-   * Warnings for which `skips` returns true are omitted, and do not count towards the limit.
+   * Returns a warning for each suspected merge, up to `limits.warnings`. With `includePending`, this includes members
+   * and instances that have not yet looked foreign for `graceMs`. Warnings for which `skips` returns true are omitted,
+   * and do not count towards that limit.
    */
   warnings(
     nowMs: number,
@@ -555,8 +559,9 @@ export class GossipView {
   }
 
   /**
-   * Whether the fence can detect a merge. It needs either identity rules or a sighting of a foreign label. With
-   * neither, a merge of unlabelled rings looks like growth.
+   * Whether the fence can detect a merge. To do so, it must either have allowlist rules (CIDRs, name patterns or listed
+   * addresses), or have seen a foreign cluster label. Otherwise a merge of unlabelled rings looks as if our ring had
+   * simply grown.
    */
   canTellMerges(): boolean {
     return this.hasIdentityRules() || this.#foreign.size > 0;
@@ -583,16 +588,17 @@ export class GossipView {
   }
 
   /**
-   * The fence is about to tell its app that these members have left. This records them, so that quarantine keeps the
-   * app from spreading those reports.
+   * Records the members that the fence is about to report to its app as having left. Quarantine then keeps the app from
+   * gossiping those reports to other members.
    */
   setDeclaredLeft(members: readonly Tuple[]): void {
     this.#declaredLeft = members.length === 0 ? undefined : members.map(({ name }) => name);
   }
 
   /**
-   * Returns the facts about addresses that the allowlist needs, which are at most about a second old. Returns the same
-   * object until the facts change.
+   * Returns the addresses that the allowlist must treat specially: those that several members share, and those whose
+   * members match no name pattern. The result is at most about a second old. Returns the same object until the
+   * addresses change.
    */
   addressRules(nowMs: number): AddressRules {
     return this.#addressRules(nowMs);
@@ -619,12 +625,12 @@ export class GossipView {
   }
 
   /**
-   * Whether a push/pull row reports that a known member has left.
+   * Whether an entry of a push/pull reports that a known member has left.
    *
-   * Under quarantine, a peer's rows about failed members are normally not applied to this view, because only the
-   * complete push/pull shows whether they reach our app. They are applied later, when the app's own push/pull repeats
-   * them. A leave is applied immediately, because the member announced it itself, and an app that has restarted since
-   * would not repeat it.
+   * Under quarantine, this view normally ignores a peer's entries about failed members, because only the complete
+   * push/pull shows whether those entries reach our app. The view applies them later, when the app's own push/pull
+   * repeats them. An entry about a member that has left is the exception, and is applied immediately. The member itself
+   * announced that it was leaving, and if our app restarted in the meantime, the app would never repeat the entry.
    */
   #reportsLeave({ Name, Addr, State }: PushPullNode): boolean {
     return State === NODE_STATE.left && this.#members.get(Name)?.address === addressText(Addr);
@@ -668,7 +674,10 @@ export class GossipView {
     this.lastMet = { ...member, atMs: source.atMs };
   }
 
-  /** The rules by which entries are stripped at `atMs`; undefined while quarantine is off. */
+  /**
+   * Returns the rules by which quarantine strips members and dskit instances from gossip at `atMs`. Undefined while
+   * quarantine is off.
+   */
   quarantineSet(atMs: number): QuarantineSet | undefined {
     if (this.#options.quarantining?.() !== true) return undefined;
     const rules = this.#quarantineRules(atMs);

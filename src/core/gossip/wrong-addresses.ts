@@ -1,6 +1,6 @@
 /**
- * Finds the members that advertise an address at which they cannot be reached. Such a member still sends its pings and
- * member tables from the address that it really has.
+ * Finds the members that advertise an address at which they cannot be reached. The pings and push/pulls of such a
+ * member still come from its real address.
  */
 import type { MessageOf } from '../protocol/messages.ts';
 import { BoundedTable } from './bounded.ts';
@@ -16,8 +16,8 @@ import { type IsLocal, isAliveOrSuspect, type Members, SILENT_MS } from './membe
 export const WRONG_ADDRESS_MS = { lasts: 20_000, kept: 60_000, reached: 15_000 } as const;
 
 /**
- * A member is reported only after this many of its pings came from an address that it does not advertise. Two are not
- * enough, because each may have coincided with a brief suspicion.
+ * A member is reported only after this many of its pings came from an address that it does not advertise. Two pings are
+ * not enough, because each may have arrived while memberlist briefly marked the member as suspect.
  */
 const PINGS_MIN = 3;
 
@@ -49,8 +49,8 @@ export class WrongAddresses {
   readonly #atOwnAddress: BoundedTable<WrongAddress & { readonly atMs: number }>;
   readonly #isLocal: IsLocal;
   /**
-   * The app's name, taken from a member table in which the app listed only itself. After the app restarts, such a table
-   * shows the app's new name before its first ping does.
+   * The app's name, taken from a push/pull in which the app listed only itself. After the app restarts, such a
+   * push/pull reveals the app's new name before the first ping does.
    */
   #joiningName: string | undefined;
 
@@ -62,9 +62,9 @@ export class WrongAddresses {
   }
 
   /**
-   * Records a member table. A table always lists the member that wrote it. So if every member in a peer's table has our
-   * app's address and port, the peer advertises that address and port too. The app's pings to such a peer never leave
-   * the app's own host.
+   * Records the member list of a push/pull. The list always includes its sender. So if every member in a peer's list
+   * has our app's address and port, the peer itself advertises that address and port. The app's pings to such a peer
+   * never leave the app's own host.
    */
   table(source: FrameSource, names: readonly string[]): void {
     if (isFromPeer(source)) this.#tableOfPeer(source, names);
@@ -72,8 +72,8 @@ export class WrongAddresses {
   }
 
   /**
-   * Returns the app's name, preferring the one from a push/pull in which the app listed only itself. Until the app has
-   * sent a ping, `Members` may have the wrong name, because it takes any member at a local address for the app.
+   * Returns the app's name. Until the app has sent a ping, `Members` assumes that any member at a local address is the
+   * app, which may be wrong. So this method prefers the name from a push/pull in which the app listed only itself.
    */
   appName(): string | undefined {
     return this.#joiningName ?? this.#members.app.name;
@@ -101,9 +101,8 @@ export class WrongAddresses {
   }
 
   /**
-   * Records a ping from our own gossip. The ping's source address may differ from the sender's advertised address
-   * merely because of NAT. So the advertised address counts as wrong only if the app keeps treating the sender as
-   * failed.
+   * Records a ping from our own ring. NAT alone can make the ping's source address differ from the sender's advertised
+   * address. So the advertised address counts as wrong only if the app keeps treating the sender as failed.
    */
   ping(source: FrameSource, { SourceNode: name, SourceAddr }: MessageOf<'ping'>): void {
     const { peer, atMs } = source;
@@ -145,8 +144,8 @@ export class WrongAddresses {
    */
   #sharingOwnAddress(nowMs: number): readonly WrongAddress[] {
     if (this.#atOwnAddress.size === 0) return [];
-    // A member that was fixed may come back under another name. So it also counts as fixed once any alive member
-    // advertises an address that it sent from.
+    // After someone corrects a member's configuration, the member may return under another name. So also drop its
+    // record once any alive member advertises one of the addresses in `sendsFrom`.
     const reached = new Set(this.#members.aliveOrSuspect().map(({ address }) => address));
     this.#atOwnAddress.prune(({ name, advertised, sendsFrom, atMs }) => {
       const hasMoved = (this.#members.get(name)?.address ?? advertised) !== advertised;

@@ -15,9 +15,9 @@ const OVERLAP_MS = 30_000;
 type Instance = Pick<KvInstance, 'key' | 'address' | 'ip' | 'state' | 'firstSeenMs' | 'heartbeatMs'>;
 
 /**
- * Returns the instances that registered a wrong address. An address is wrong if it is host-local although the ring
- * spans hosts, or if several running instances share it. `leadsHere` recognises an instance that runs on another host
- * but registered one of this host's addresses.
+ * Returns the hash ring instances that registered a wrong address. An address is wrong if several running instances
+ * share it. In a ring that spans several hosts, an address is also wrong if it works only within one host, such as
+ * 127.0.0.1. `leadsHere` recognises an instance that runs on another host but registered one of this host's addresses.
  */
 export function withWrongAddress<One extends Instance>(
   instances: readonly One[],

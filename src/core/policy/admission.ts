@@ -20,27 +20,30 @@ export interface Cidr {
 export interface AdmissionRules {
   readonly cidrs: readonly Cidr[];
   /**
-   * Whether DNS names are configured. This tells an empty `dns` list, which matches no peer, from having no DNS rule at
-   * all.
+   * Whether DNS names are configured. An empty `dns` list is ambiguous without this flag. If the flag is true, the
+   * empty list matches no peer. If it is false, there is no DNS rule.
    */
   readonly byListing: boolean;
   /**
-   * The addresses in the last successful DNS responses, plus those removed within the grace period, in the notation of
-   * formatAddress. Ignored without `byListing`.
+   * The addresses in the last successful DNS responses. An address that disappears from DNS stays here for a grace
+   * period. The addresses are formatted by formatAddress. This list is ignored if `byListing` is false.
    */
   readonly dns: readonly string[];
   /** Whether name patterns are configured. */
   readonly byName: boolean;
-  /** Addresses at which gossip has alive members, none of which matches a name pattern. */
+  /** Addresses that are used only by alive members whose names match no configured name pattern. */
   readonly misnamed: readonly string[];
   /**
    * Addresses that several members share (NAT, a host network). A foreign label from one of these members does not
    * count against the others.
    */
   readonly shared: readonly string[];
-  /** Whether the fence can ping members by name to check that they still have their addresses. */
+  /** Whether the fence can ping a member by name, to check that its address has not been reassigned. */
   readonly asksMembers: boolean;
-  /** Addresses at which the member listed in gossip no longer responds. */
+  /**
+   * Addresses that may have been reassigned. Gossip still lists a member at each of them, but that member no longer
+   * responds there.
+   */
   readonly newOwners: readonly string[];
   /**
    * Whether a peer must be on the allowlist even if it sends our label. The label alone may not be enough, because a
@@ -63,7 +66,7 @@ export const NO_ADMISSION_RULES: AdmissionRules = {
   newOwners: [],
 };
 
-/** Queries on the rules. An address is text in any notation, and IPv4-mapped IPv6 counts as IPv4. */
+/** Checks addresses against the allowlist. An address may be in any notation, and IPv4-mapped IPv6 counts as IPv4. */
 export interface Admission {
   /**
    * Identifies this version of the rules within the thread. A caller that caches a result stores this with it, to
@@ -77,8 +80,8 @@ export interface Admission {
   /** Whether a CIDR or DNS covers the address, and it is not in `misnamed`. */
   admits(address: string): boolean;
   /**
-   * Whether a missing DNS entry is the only reason why the address is not allowed. This requires that no CIDRs are
-   * configured, and that the address is not in `misnamed`.
+   * Whether a missing DNS entry is the only reason why the address is not allowed. Always false if CIDRs are
+   * configured, or if the members at the address match no name pattern (`misnamed`).
    */
   awaitsDns(address: string): boolean;
   shared(address: string): boolean;
@@ -198,14 +201,17 @@ export function canonicalAddress(address: string): string | undefined {
   return bytes === undefined ? undefined : formatAddress(bytes);
 }
 
-/** The rules that members and ring instances must satisfy. Structured-clone safe. */
+/** The rules that members and hash ring instances must satisfy. The object can be copied with `structuredClone`. */
 export interface IdentityRules {
   readonly cidrs: readonly Cidr[];
   /** Patterns for matchesName. */
   readonly names: readonly string[];
   /** The addresses that DNS lists. Undefined if no DNS name is configured, or until all names have been resolved. */
   readonly dns?: readonly string[];
-  /** What messages call the source of the addresses in `dns`. Set only if admit.dns is not the sole source. */
+  /**
+   * The name that messages use for the source of the `dns` addresses, such as "the ring's pods". Undefined if
+   * `admit.dns` is the only source.
+   */
   readonly listedBy?: string;
 }
 
@@ -269,8 +275,8 @@ export function matchesName(pattern: string, name: string): boolean {
 }
 
 /**
- * How long DNS may keep listing a member's address after the member has gone. Once a member has been silent for longer
- * than this, the allowlist describes the address's current owner.
+ * How long DNS may keep listing a member's address after the member has gone. If the address is still on the allowlist
+ * after the member has been silent for this long, the entry is for whoever has the address now.
  */
 export const DNS_AGE_MS = 60_000;
 
@@ -278,10 +284,11 @@ interface OwnerFacts {
   /** Whether gossip has a member of ours at the address, in any state. */
   readonly isKnown: boolean;
   /**
-   * Whether that member responded to a ping for its name, or a fence of our ring reported that it guards the address.
+   * Whether the member at the address responded to a ping for its name. Also true if a fence of our ring reported that
+   * it guards the address.
    */
   readonly answered: boolean;
-  /** Whether the address has sent our label since the member fell silent. */
+  /** Whether our cluster label has arrived from the address since the member at that address stopped responding. */
   readonly showedLabel: boolean;
   /** How long the member has been silent. */
   readonly silentMs: number;

@@ -19,8 +19,8 @@ import { REASON_INDEX, REJECT_REASONS, type RejectReason } from './reason.ts';
 import { STAGE_INDEX, STAGES, type Stage } from './stage.ts';
 
 /**
- * Why frames are lost to errors or overload. Frames counted as `socket_overflow` might have been allowed. Frames
- * counted as `kernel_filter` would have been rejected anyway.
+ * The reasons why errors or overload can cause a frame to be dropped. `socket_overflow` may include frames that the
+ * fence would have allowed. `kernel_filter` counts only frames that the fence would have rejected anyway.
  */
 export const DROP_REASONS = [
   'app_unreachable',
@@ -62,9 +62,9 @@ const OVERSIZE_AT = FALLBACKS_AT + 1;
 const DROPPED_AT = OVERSIZE_AT + 1;
 const FORWARD_AT = DROPPED_AT + DROP_REASONS.length;
 
-/** Upper bounds of the forward_seconds buckets; the last bucket is open. */
+/** The upper bounds of the buckets of the forward_seconds histogram. A final `+Inf` bucket follows them. */
 export const FORWARD_BUCKETS_SECONDS = [0.00005, 0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.01, 0.05, 0.25, 1] as const;
-/** One cell per bucket, one for the open bucket, and one for the sum. */
+/** The histogram stores one number for each bounded bucket, one for the `+Inf` bucket, and one for the sum. */
 const FORWARD_CELLS = FORWARD_BUCKETS_SECONDS.length + 2;
 const FORWARD_SIZE = DIRECTIONS.length * KINDS.length * FORWARD_CELLS;
 const SEALED_AT = FORWARD_AT + FORWARD_SIZE;
@@ -77,21 +77,24 @@ const SIZE = IN_KERNEL_AT + 1;
 /** The size of one counter buffer. */
 export const COUNTER_BYTES = SIZE * Float64Array.BYTES_PER_ELEMENT;
 
-/** The writing side, owned by one thread. */
+/** The methods that increment the counters in one buffer. Only one thread may use them. */
 export interface Counters {
   /**
-   * Counts a frame by incrementing its cells (frameCells). The cells record the verdict, the reason, what later stages
-   * would do, and whether the peer has stopped sending the label. `passedBytes` is 0 for a rejected frame. Allocates
-   * nothing.
+   * Counts a frame by incrementing the counters that `frameCells` selected for it. They record whether the frame was
+   * rejected and why, what later stages would do, and whether the peer has stopped sending the cluster label.
+   * `passedBytes` is 0 for a rejected frame. This method allocates nothing.
    */
   counted(cells: FrameCells, passedBytes: number): void;
-  /** Counts that later stages would reject a frame. Use this if that became known only after the frame was counted. */
+  /**
+   * Counts a frame as one that later stages would reject. Use this method if the fence finds that out only after it has
+   * called `counted` for the frame.
+   */
   wouldReject(where: TrafficClass, wouldReject: Decision['wouldReject']): void;
   /** Counts bytes of a passing frame, as received. */
   bytes(where: TrafficClass, count: number): void;
   /** Counts a frame that a limit rejected before the policy could decide on the frame. */
   limited(where: TrafficClass, labelState: LabelState, reason: RejectReason): void;
-  /** Counts the rejection of a stream that was already counted as passing, and hit a limit later. */
+  /** Counts a stream that the fence first counted as allowed, but then rejected because it exceeded a limit. */
   cut(where: TrafficClass, reason: RejectReason): void;
   dropped(reason: DropReason, count?: number): void;
   /** Counts a passing datagram that exceeds the path's MTU once its label is added. */
@@ -117,13 +120,13 @@ export interface Counters {
   inKernel(connections: number): void;
 }
 
-/** Which doubles of a counter buffer count one kind of frame. */
+/** The positions in a counter buffer of the counters to increment for one kind of frame. */
 export interface FrameCells {
   readonly bytesAt: number;
   readonly counts: Int32Array;
 }
 
-/** Returns the cells that count frames with this decision. */
+/** Returns the positions of the counters to increment for a frame with this decision. */
 export function frameCells(where: TrafficClass, state: FrameState, decision: Decision): FrameCells {
   const { verdict, reason, wouldReject, wouldStrand, fallback } = decision;
   const counts = Int32Array.of(
@@ -237,8 +240,8 @@ type Counted<Row> = readonly (Row & { readonly value: number })[];
 /** The sums of several counter buffers. */
 export interface CounterReading {
   /**
-   * `frames`, `rejected` and `wouldReject` have many label combinations, so they list only the counters above zero.
-   * `all` has the same three with the zeroes included.
+   * `frames`, `rejected` and `wouldReject` have many combinations of metric labels, so they list only the counters
+   * above zero. To get the zero counters too, use the fields of the same names in `all`.
    */
   readonly frames: Counted<FrameRow>;
   readonly rejected: Counted<RejectedRow>;
@@ -248,7 +251,7 @@ export interface CounterReading {
     readonly rejected: Counts<RejectedRow>;
     readonly wouldReject: Counts<WouldRejectRow>;
   };
-  /** `bytes` and the lists below it are short, so they include the counters that are zero. */
+  /** The remaining lists, starting with `bytes`, are short. They therefore include the counters that are zero. */
   readonly bytes: Counted<TrafficClass>;
   readonly wouldStrand: Counted<{ readonly stage: Stage }>;
   readonly dropped: Counted<{ readonly reason: DropReason }>;
@@ -262,7 +265,9 @@ export interface CounterReading {
   readonly quarantined: { readonly stripped: number; readonly dropped: number };
 }
 
-/** Creates the labels of each family's counters, in the order of the layout. */
+/**
+ * Creates the metric labels of every counter, grouped by metric. They have the same order as the counters in a buffer.
+ */
 function createRows() {
   const ways: Way[] = DIRECTIONS.flatMap((direction) => KINDS.map((kind) => ({ direction, kind })));
   const classes: TrafficClass[] = DIRECTIONS.flatMap((direction) =>
@@ -298,7 +303,7 @@ export function addCounters(sum: ArrayBufferLike, buffers: readonly ArrayBufferL
   }
 }
 
-/** Returns only the `frames` of `readCounters`, at a fraction of its cost. */
+/** Returns the same as `readCounters(buffers).frames`, but is much cheaper. */
 export function readFrames(buffers: readonly ArrayBufferLike[]): CounterReading['frames'] {
   rowsOfAll ??= createRows();
   const values = new Float64Array(FRAMES_SIZE);
@@ -317,7 +322,7 @@ export function hasOutboundTls(buffers: readonly ArrayBufferLike[]): boolean {
   return readFrames(buffers).some(({ direction, transport }) => direction === 'outbound' && transport === 'tls');
 }
 
-/** Returns only `quarantined.stripped` of `readCounters`. */
+/** Returns the same as `readCounters(buffers).quarantined.stripped`, without reading the other counters. */
 export function readStripped(buffers: readonly ArrayBufferLike[]): number {
   return buffers.reduce((sum, buffer) => sum + (new Float64Array(buffer, 0, SIZE)[STRIPPED_AT] as number), 0);
 }

@@ -24,7 +24,7 @@ export type Kind = (typeof KINDS)[number];
 export const LABEL_STATES = ['own', 'none', 'foreign', 'malformed', 'opaque'] as const;
 export type LabelState = (typeof LABEL_STATES)[number];
 
-/** The label states, with `malformed` expanded into the specific header errors. */
+/** Like LABEL_STATES, but with one value for each kind of header error in place of `malformed`. */
 export const FRAME_STATES = ['own', 'none', 'foreign', 'opaque', ...MALFORMED_REASONS] as const;
 export type FrameState = (typeof FRAME_STATES)[number];
 
@@ -110,13 +110,16 @@ export interface PolicySettings extends AppModes {
   /** Whether another ring may use the same label. If so, a peer must be on the allowlist even if it sends the label. */
   readonly isLabelShared?: boolean | undefined;
   /**
-   * Whether the allowlist currently covers every member. If it does, sending the label is not enough for a peer to be
-   * allowed.
+   * Whether a peer must be on the allowlist even if it sends our cluster label. This is set when the allowlist covers
+   * every member.
    */
   readonly needsListing?: boolean | undefined;
-  /** An inbound frame with this label counts as `own`, and is rewritten to the label that the app requires. */
+  /**
+   * A second cluster label that counts as `own` on inbound frames. The fence replaces it with the label that the app
+   * expects.
+   */
   readonly secondLabel?: Uint8Array | undefined;
-  /** What happens at `accept` or higher to TLS that the fence does not terminate. */
+  /** Whether to pass or reject a TLS connection that the fence does not terminate. Applies at `accept` or higher. */
   readonly unterminatedTls: 'pass' | 'reject';
   /** Whether frames that are known to crash or exhaust receivers are rejected at `accept` or higher. */
   readonly shield: boolean;
@@ -127,12 +130,15 @@ export interface PolicySettings extends AppModes {
   readonly shieldLimits?: StreamShieldLimits;
 }
 
-/** Settings, and the decision for every combination of facts. Immutable. */
+/** The policy settings, and the precomputed decision for every combination of Facts and PeerView. Immutable. */
 export interface Snapshot {
   readonly settings: PolicySettings;
-  /** Indexed by tableIndex. */
+  /** The decisions. `tableIndex` computes the position of the decision for a given frame and peer. */
   readonly table: readonly Decision[];
-  /** The app's label and its encoded header. Set while the fence replaces the app's label with the ring's. */
+  /**
+   * The cluster label that the app itself uses, and its encoded header. Set while the fence replaces that label with
+   * the ring's cluster label.
+   */
   readonly app?: { readonly label: Uint8Array; readonly header: Uint8Array };
 }
 
@@ -161,8 +167,8 @@ function tableIndex({ direction, state, exploit }: Facts, { admitted, proven, fo
 const tables = new Map<string, Snapshot['table']>();
 
 /**
- * Precomputes the decision for every combination of facts. Two sets of settings share one table of decisions if they
- * differ only in the bytes of their labels, or in their limits.
+ * Precomputes the decision for every kind of frame and peer. Snapshots share one table of decisions if their settings
+ * differ only in the values of the cluster labels or in the limits.
  */
 export function createSnapshot(settings: PolicySettings): Snapshot {
   const { stage, takes, wire, appLabel, secondLabel, isLabelShared = false, unterminatedTls, shield } = settings;
@@ -177,9 +183,9 @@ export function createSnapshot(settings: PolicySettings): Snapshot {
 function tableOf(settings: PolicySettings): readonly Decision[] {
   const table = new Array<Decision>(EXPLOITS.length * DIRECTIONS.length * FRAME_STATES.length * PEER_VIEWS.length);
   const shared = new Map<string, Decision>();
-  // Maps the decision for a harmless frame to the decisions for the same frame with each exploit. Those depend only on
-  // the harmless decision, so they are computed once for each distinct one. That shortens startup, which waits for this
-  // table.
+  // The decision for a frame with an exploit depends only on the exploit and on the decision for the same frame without
+  // it. This map caches the decisions for all exploits, keyed by the decision without an exploit. The cache shortens
+  // startup, which waits for this table.
   const byExploit = new Map<Decision, readonly Decision[]>();
   for (const direction of DIRECTIONS) {
     for (const state of FRAME_STATES) {
@@ -235,7 +241,10 @@ type StageVerdict =
   | { readonly verdict: 'pass'; readonly rewrite: Rewrite }
   | { readonly verdict: 'reject'; readonly reason: RejectReason };
 
-/** Returns what one stage does with a frame. The label and the peer are checked first, then the shield. */
+/**
+ * Returns what one stage does with a frame. Checks the cluster label and the peer first, and then whether the frame
+ * contains an exploit.
+ */
 export function verdictAt(stage: Stage, facts: Facts, view: PeerView, settings: PolicySettings): StageVerdict {
   if (stage === 'observe') return { verdict: 'pass', rewrite: 'keep' };
   const byLabel = labelVerdict(stage, facts, view, settings);
@@ -282,9 +291,9 @@ function outboundVerdict(view: PeerView, rewrite: Rewrite): StageVerdict {
 }
 
 /**
- * Returns how to rewrite a frame with label state `state` for a receiver that expects `target`. More than one label can
- * count as `own`: the ring's, the app's and a second label. `mayDiffer` is true in that case, so a frame that is
- * already `own` still has its label replaced.
+ * Returns how to rewrite a frame whose label state is `state`, for a receiver that expects `target`. Up to three
+ * cluster labels count as `own`: the ring's, the app's and `secondLabel`. If more than one is in use, `mayDiffer` is
+ * true, and the label is replaced even if the frame is already `own`.
  */
 function rewriteTo(target: LabelMode, state: LabelMode, mayDiffer: boolean): Rewrite {
   if (target === state && (state === 'none' || !mayDiffer)) return 'keep';
@@ -297,12 +306,13 @@ function mayCutOff(stage: Stage, { direction, state }: Facts, view: PeerView, { 
 }
 
 /**
- * Returns the associated data that the app uses to decrypt a frame. `labelled` is whether the frame reaches the app
- * with a label header.
+ * Returns the AES-GCM associated data that the app uses to decrypt a frame. `labelled` is true if the frame reaches the
+ * app with a label header.
  *
- * An app that sends its label also decrypts with it, even if the frame has no header: memberlist net.go `ingestPacket`
- * and `handleConn` set the label under SkipInboundLabelCheck "so that the auth data assertions work", and Grafana's
- * fork does the same. An app that predates labels uses no associated data.
+ * An app that sends a cluster label also uses the label as associated data, even if the frame has no label header. See
+ * `ingestPacket` and `handleConn` in memberlist's net.go: with SkipInboundLabelCheck, they set the label "so that the
+ * auth data assertions work". Grafana's fork does the same. An app that predates cluster labels uses no associated
+ * data.
  */
 export function appSealForm({ sends }: Pick<LabelModes, 'sends'>, labelled: boolean): SealForm {
   return labelled || sends === 'own' ? 'label' : 'empty';

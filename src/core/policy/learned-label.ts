@@ -1,23 +1,30 @@
 /**
- * A fence can learn which cluster label its app uses. These pure functions derive two things from the learned label:
- * the label modes, and whether the fence replaces the app's label with the ring's.
+ * A fence can learn which cluster label its app uses. These pure functions derive two things from the learned label.
+ * One is the label modes, which say what the app sends and accepts. The other is whether the fence replaces the app's
+ * label with the ring's.
  */
 import { sameBytes } from '../protocol/label.ts';
 import type { LabelMode, LabelModes, Stage } from './stage.ts';
 
 export interface LearnedLabel {
-  /** The label that the app sends and requires. Empty if it uses none. */
+  /**
+   * The cluster label that the app puts on its frames, and requires on the frames that it receives. Empty if the app
+   * uses no label.
+   */
   readonly label: Uint8Array;
-  /** Whether the members that have no fence send the label (`own`) or not (`none`). */
+  /**
+   * What the members without a fence send: `own` if their frames carry the cluster label, `none` if they are
+   * unlabelled.
+   */
   readonly wire: LabelMode;
   /**
-   * Whether the app also accepts other labels. Even so, the fence delivers frames with the app's own label, because the
-   * app may start verifying labels without any visible sign.
+   * Whether the app also accepts other cluster labels. The app may start verifying labels at any time, and the fence
+   * would not notice. So the fence still delivers frames with the app's own label.
    */
   readonly takesAny?: boolean;
 }
 
-/** The effective label modes. */
+/** Which cluster labels the app sends and accepts, according to the configuration and to what the fence has learned. */
 export interface AppModes extends LabelModes {
   /**
    * Whether the fence learns its app's label. If so, and the app opens a stream with an unexpected label, the fence
@@ -25,8 +32,8 @@ export interface AppModes extends LabelModes {
    */
   readonly learnsLabel?: boolean | undefined;
   /**
-   * The app's label, if it differs from the ring's. At `accept` or higher, the fence treats this label as `own` on
-   * frames from the app, and translates between the two labels in both directions.
+   * The app's cluster label, if it differs from the ring's. At `accept` or higher, the fence treats a frame from the
+   * app with this label as if it had the ring's label. The fence translates between the two labels in both directions.
    */
   readonly appLabel?: Uint8Array | undefined;
   /** Whether the app also accepts labels other than its own. */
@@ -44,16 +51,18 @@ interface WrittenModes {
  * Returns the LearnedLabel for an app that was found to use `label`. `before` is what this fence had learned
  * previously.
  *
- * `wire` matters only at `accept`, where it sets whether the frames sent to peers carry the label. The other stages
- * send either the app's frames unchanged or the ring's label. Changing `wire` at `accept` could cut off members that
- * have no fence, so the fence keeps its previous value until the ring adopts the app's label. A new pod's fence has no
- * previous value, so `wire` must be configured while a ring at `accept` has such members.
+ * The `wire` field sets whether the fence labels the frames that it sends to peers at `accept`. The other stages ignore
+ * the field, and send either the app's frames unchanged or the ring's label.
+ *
+ * Changing `wire` at `accept` could cut off members that have no fence. So the fence keeps the previous value until the
+ * ring adopts the app's label. A new pod's fence has no previous value. Users must therefore configure `wire` while a
+ * ring at `accept` has members without a fence.
  */
 export function learnedAt(stage: Stage, label: Uint8Array, before: LearnedLabel | undefined): LearnedLabel {
   return { label, wire: stage === 'accept' && before !== undefined ? before.wire : modeOf(label) };
 }
 
-/** Returns the effective label modes. Configured modes override learned ones. */
+/** Returns which cluster labels the app sends and accepts. Configured values override those that the fence learned. */
 export function appModesOf(written: WrittenModes, learned: LearnedLabel | undefined): AppModes {
   const { label, labelModes, learnedModes } = written;
   if (learnedModes.length === 0) return labelModes;

@@ -31,10 +31,10 @@ export interface RingService {
 }
 
 /**
- * Picks the pod that a connection to the Service is sent to. The search starts at the fraction `start` (0 to 1) of the
- * list, and takes the first pod for which `isFit` is true. If there is none, it still returns a pod, so that the policy
- * rejects the stream with a reason. It never picks the fence's own pod, whose address is `own`, and returns undefined
- * if there is no other.
+ * Picks the pod that receives a connection to the Service: the first pod for which `isFit` is true. `start` says where
+ * in the list the search begins, for example 0.5 for halfway. If no pod fits, the function returns one anyway, so that
+ * the policy rejects the stream with a reason. It never picks the fence's own pod, whose address is `own`. Returns
+ * undefined if there is no other pod.
  */
 export function choosePod(
   { pods }: RingService,
@@ -49,8 +49,9 @@ export function choosePod(
 }
 
 /**
- * The nftables rules redirect only connections to `port` and `peerPorts`, so a join through a Service on any other port
- * bypasses the fence. Returns one escaped line about all such Services, or no line if there are none.
+ * Returns a one-line, escaped warning about the Services that bypass the fence, or an empty list if there are none. The
+ * nftables rules redirect only connections to `port` and `peerPorts`, so a join through a Service on any other port
+ * bypasses the fence.
  */
 export function unfencedServicesNote(
   services: readonly RingService[],

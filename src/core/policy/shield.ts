@@ -46,22 +46,31 @@ export type MayReach = (address: Uint8Array, port: number) => boolean;
 
 const CRC_HEADER_BYTES = 5;
 
-/** The state of the scan of a packet, including its current message. */
+/** The state that is kept while one packet is scanned. Some fields describe only the current message. */
 interface Scan {
-  /** The caller's check of the addresses that a packet would make the app send to. Undefined before the first scan. */
+  /**
+   * A packet can make the app send to other addresses. The caller supplies this function to check those addresses.
+   * Undefined before the first scan.
+   */
   mayReach: MayReach | undefined;
   datagram: boolean;
   expandedLeft: number;
   visitsLeft: number;
   exploit: ShieldReason | undefined;
-  /** Which check to apply to each field of the current message, as a WATCH value. */
+  /** Says which check to apply to each field of the current message. Each entry is one of the constants in WATCH. */
   watches: Uint8Array;
   /** Whether the current alive message has a Vsn field. */
   versions: boolean;
-  /** The offset of an indirect ping's Target (-1 if absent), and its Port. */
+  /**
+   * `targetAt` is the offset of an indirect ping's Target field, or -1 if the field is absent. `port` is the value of
+   * the Port field.
+   */
   targetAt: number;
   port: number;
-  /** Where the content of a compress message's Buf begins and ends, and its Algo (NaN if that is no number). */
+  /**
+   * `bufAt` and `bufEnd` are the start and end offsets of the data in a compress message's Buf field. `algorithm` is
+   * the value of the Algo field, or NaN if that value is not a number.
+   */
   bufAt: number;
   bufEnd: number;
   algorithm: number;
@@ -159,9 +168,9 @@ function visitCompound(
   const count = bytes[at] as number;
   const table = at + 1;
   const partsAt = table + 2 * count;
-  // Before v0.2.4, memberlist computes the size of the length table, `count * 2`, in one byte, so it wraps at 256.
-  // Those releases then check the wrong size and read the parts from `wrappedAt`, so the scan must cover that reading
-  // too.
+  // Before v0.2.4, memberlist computes the size of the length table (`count * 2`) in one byte, so the size wraps at
+  // 256. Those releases then check the wrong size and read the parts from `wrappedAt`. The scan must therefore also
+  // check the parts at that offset.
   const wrappedAt = table + ((2 * count) & 0xff);
   if (partsAt > end) return wrappedAt !== partsAt && wrappedAt <= end ? 'shield_empty_message' : undefined;
   const exploit = visitParts(bytes, table, count, partsAt, end, depth, scan);
@@ -217,7 +226,7 @@ function visitCompress(
   return visit(inner.value, 0, inner.value.length, depth + 1, scan);
 }
 
-/** What a field's visitor returns to end the scan with scan.exploit. */
+/** A function that checks a field returns this value to end the scan. The exploit that it found is in scan.exploit. */
 const STOP = SCAN.lowest - 1;
 
 function stop(exploit: ShieldReason | undefined, scan: Scan): number {
@@ -243,7 +252,7 @@ function visitCompressField(field: number, bytes: Uint8Array, at: number, end: n
  */
 function visitAddress(bytes: Uint8Array, at: number, port: number, scan: Scan): number {
   const size = bytesLength(bytes, at);
-  // Go sends nothing to an address of another length.
+  // Go sends only to addresses that are 4 or 16 bytes long.
   if (size !== 4 && size !== 16) return 0;
   const start = rawStart(bytes, at);
   if (start < 0) return isList(bytes[at]) ? stop('shield_disguised', scan) : 0;
@@ -265,12 +274,12 @@ function visitField(field: number, bytes: Uint8Array, at: number, end: number, s
   return 0;
 }
 
-/** What the shield checks in the fields of a message. */
+/** Describes which fields of a message type are checked for exploits, and how. */
 interface Body {
   readonly schema: Schema;
-  /** A plan that visits only the checked fields. */
+  /** Tells the msgpack scanner to visit only the fields that need a check. */
   readonly plan: ScanPlan;
-  /** The check for each field, as a WATCH value. */
+  /** Says which check to apply to each field. Each entry is one of the constants in WATCH. */
   readonly watches: Uint8Array;
 }
 
@@ -294,7 +303,10 @@ function bodyOf(type: keyof typeof MESSAGE_SCHEMAS): Body {
   };
 }
 
-/** Indexed by the message type byte. memberlist logs other types, or passes them to the app unparsed. */
+/**
+ * The checks for each message type, indexed by the type byte. Some types have no entry, because memberlist only logs
+ * them or passes them to the app unparsed.
+ */
 const BODIES: readonly (Body | undefined)[] = Array.from({ length: 256 }, (_, byte) => {
   const type = (['ping', 'indirectPing', 'ackResp', 'nackResp', 'suspect', 'alive', 'dead'] as const).find(
     (name) => MESSAGE_TYPE[name] === byte,
@@ -309,9 +321,9 @@ const BODIES: readonly (Body | undefined)[] = Array.from({ length: 256 }, (_, by
 const VERSION_BYTES = 6;
 
 /**
- * The highest incarnation number that the shield allows. A member refutes a suspect or dead message by announcing a
- * higher incarnation, which is impossible near 2^32, so such a message would exclude the member permanently. memberlist
- * itself has no limit in any release up to v0.7.0.
+ * The highest incarnation number that this exploit filter allows. A member refutes a suspect or dead message by
+ * announcing a higher incarnation. Near 2^32 there is no higher number, so such a message would exclude the member
+ * permanently. memberlist itself has no limit in any release up to v0.7.0.
  */
 export const INCARNATION_MAX = 0xffff_ffff - 2 ** 16;
 
@@ -371,8 +383,8 @@ export interface StreamShieldState {
 }
 
 /**
- * Scans one message of a native stream, and stops once the remaining bytes cannot be harmful. User states and user
- * messages need no scan, because their lengths are known.
+ * Scans one message of a stream that uses memberlist's own TCP transport. The scan stops once the remaining bytes
+ * cannot be harmful. User states and user messages need no scan, because their lengths are known.
  */
 export interface StreamShield {
   push(chunk: Uint8Array): StreamShieldState;
@@ -385,7 +397,10 @@ export interface StreamShield {
   announcedBytes(): number;
 }
 
-/** The size of memberlist's `pushNodeState` on 64 bits: `readRemoteState` reserves it for every announced member. */
+/**
+ * The size of memberlist's `pushNodeState` struct on a 64-bit machine. `readRemoteState` allocates this much for each
+ * member that a push/pull header declares.
+ */
 const ROW_BYTES = 112;
 
 const HOLD: StreamShieldState = Object.freeze({ state: 'hold' });

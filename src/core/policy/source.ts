@@ -1,7 +1,7 @@
 /** The sources that list the addresses of a ring's members. */
 
 export interface Source {
-  /** `dns`: a name of `admit.dns`. `pods`: pods that the Kubernetes API server lists. */
+  /** `dns` is a DNS name from the setting `admit.dns`. `pods` is a list of pods from the Kubernetes API server. */
   readonly kind: 'dns' | 'pods';
   /**
    * For `dns`, the DNS name. For `pods`, the ring's name if the fence runs in a gateway, or the selector if the fence
@@ -17,14 +17,17 @@ export interface Source {
 const PODS_OF = 'pods of ';
 
 /**
- * Returns the name of a source in messages and the admin API. Pod sources cannot collide with DNS names, because a DNS
- * name has no space.
+ * Returns the name that messages and the admin API use for a source. The name of a pod source contains a space, so it
+ * never equals a DNS name.
  */
 export function sourceText({ kind, name }: Source): string {
   return kind === 'pods' ? `${PODS_OF}${name}` : name;
 }
 
-/** The kinds of sources that a fence has. The wording of messages depends on it. */
+/**
+ * Where a fence gets the addresses of its ring's members: from DNS, from a list of pods, or from both. The wording of
+ * messages depends on this.
+ */
 export type Listing = 'dns' | 'pods' | 'both';
 
 export function listingOf(sources: readonly Source[]): Listing {

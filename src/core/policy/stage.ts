@@ -1,4 +1,7 @@
-/** The stages of a rollout, and the label modes: whether frames carry the cluster's own label or none. */
+/**
+ * Defines the stages of a rollout and the label modes. A label mode says whether frames carry the ring's cluster label
+ * or no label.
+ */
 
 /** In the order of a rollout. */
 export const STAGES = ['observe', 'accept', 'label', 'enforce'] as const;
@@ -29,15 +32,19 @@ export type Takes = (typeof TAKES)[number];
 export interface LabelModes {
   /** What the app sends. */
   readonly sends: LabelMode;
-  /** What the app accepts. */
+  /** Whether the app accepts labelled frames, unlabelled frames or both. */
   readonly takes: Takes;
-  /** What the members without a fence currently send. At `accept`, the fence sends the same. */
+  /**
+   * Whether the members that have no fence currently send the cluster label. At `accept`, the fence sends the label
+   * only if they do.
+   */
   readonly wire: LabelMode;
 }
 
 /**
- * Whether the app uses the label differently from the members that have no fence, so that its fence must add or strip
- * the label. At `observe` a fence rewrites nothing, which would cut such an app off, so its fence starts at `accept`.
+ * Whether the fence must add or strip the cluster label for its app. That is needed if the app uses the label
+ * differently from the members that have no fence. A fence at `observe` rewrites nothing, so such an app would be cut
+ * off. Its fence therefore starts at `accept`.
  */
 export function needsTranslation({ sends, takes, wire }: LabelModes): boolean {
   return sends !== wire || (takes !== wire && takes !== 'any');

@@ -27,7 +27,8 @@ export interface AlertmanagerMessage {
   /** The listen address that the sender claims, unverified. Empty for a stream. */
   readonly from: string;
   /**
-   * A view of the packet, starting with its label header. Empty for a stream, because Alertmanager ignores its `msg`.
+   * A view of the packet, starting with its label header. Empty for a stream frame, because Alertmanager ignores the
+   * `msg` field of such a frame.
    */
   readonly msg: Uint8Array;
 }

@@ -263,7 +263,10 @@ function readInstanceDesc(entry: ProtoReader): RingInstance {
 }
 
 interface InstanceFilter {
-  /** Whether an instance with this ID may be dropped. Other instances are kept without being decoded. */
+  /**
+   * A first check by ID alone. If it returns false, the instance is kept without being decoded. Otherwise `drops`
+   * decides.
+   */
   mayDrop(id: string): boolean;
   drops(instance: RingInstance): boolean;
 }

@@ -101,11 +101,12 @@ export function createDskitRewriter(options: DskitRewriterOptions): DskitRewrite
     },
     end() {
       if (failure !== undefined) return failure;
-      // The connection is shorter than its prefix plus a digest, or it ended inside the label that must be stripped.
+      // The connection ended too early. Either it was too short to hold the sender's address and a digest, or it ended
+      // inside the label that must be stripped.
       if (releasedBytes < bodyAt || held.length < DSKIT_DIGEST_BYTES) return fail('dskit_truncated');
       const out: Uint8Array[] = [];
-      // The label is normally added in front of the packet's first byte. If it is still missing here, the packet was
-      // empty.
+      // The label is normally inserted when the packet's first byte is forwarded. An empty packet has no first byte, so
+      // add its label now.
       if (needsLabel) addLabel(out);
       out.push(rewriteDigest(held, receivedHash.digest(), sentHash.digest()));
       return { ok: true, value: out };
@@ -118,9 +119,10 @@ function clamp(value: number, max: number): number {
 }
 
 /**
- * Returns the digest to send after a rewritten packet. `ofReceived` and `ofSent` are the MD5 sums of the packet before
- * and after the rewrite. If the `received` digest does not match, the packet was damaged, so this deliberately returns
- * a wrong digest too. A correct one would hide the damage from the receiver.
+ * Returns the digest to send after a rewritten packet. `received` is the digest that the sender attached. `ofReceived`
+ * and `ofSent` are the MD5 sums of the packet before and after the rewrite. If the sender's digest is wrong, the packet
+ * was damaged. A correct digest would hide that damage from the receiver, so this function then returns a wrong one
+ * too.
  */
 export function rewriteDigest(received: Uint8Array, ofReceived: Uint8Array, ofSent: Uint8Array): Uint8Array {
   if (sameBytes(received, ofReceived)) return ofSent;

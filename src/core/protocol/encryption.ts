@@ -320,7 +320,7 @@ function refusalBytes(): ReadonlySet<number> {
 }
 
 /**
- * The length from which an encrypted response shows that the member decrypted the request. Such a response must be a
+ * If an encrypted response is at least this long, the member decrypted the request. Such a response must be a
  * push/pull, because every error response is shorter, compressed or not. (The error "encryption is configured but
  * remote state is not encrypted", for example, has 58 characters.) A push/pull that lists only one member with a short
  * name can be below this length, and then counts as `unknown`.

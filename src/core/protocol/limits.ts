@@ -15,7 +15,7 @@ export const UDP_PAYLOAD_MAX_BYTES = 65_507;
 /** dskit sends packets of up to 10 MiB, one per TCP connection. When it receives a packet, dskit applies no limit. */
 export const DSKIT_PACKET_MAX_BYTES = 10 * 1024 * 1024;
 
-/** dskit `md5.Size`: the digest that ends a packet connection. */
+/** dskit sends each packet on its own TCP connection, followed by an MD5 digest of this size (`md5.Size`). */
 export const DSKIT_DIGEST_BYTES = 16;
 
 /** memberlist net.go `maxPushStateNodes`: the maximum number of node states that a push/pull header may declare. */
@@ -53,8 +53,8 @@ export const COMPOUND_PART_MAX_BYTES = 65_535;
 export const PACKET_DEPTH_MAX = 8;
 
 /**
- * The maximum number of messages and layers in one packet. Even a 64 KiB packet of the smallest useful messages holds
- * fewer.
+ * The maximum number of messages in one packet, including the compound and compress messages that wrap other messages.
+ * Even a 64 KiB packet of the smallest useful messages holds fewer.
  */
 export const PACKET_MESSAGES_MAX = 16_384;
 

@@ -63,7 +63,7 @@ export function decodeMessage(bytes: Uint8Array): Parsed<Message> {
     return failed(isKnown ? 'type_unexpected' : 'type_unknown', 0);
   }
   const body = decodeStruct<Schema>(bytes, 1, schema);
-  // The schema adds the message's type to the fields.
+  // The cast is safe, because decodeStruct copies the schema's `type` into the decoded fields.
   return body.ok ? { ok: true, value: body.value.fields as unknown as Message } : body;
 }
 
@@ -113,9 +113,9 @@ export interface PushPull {
 }
 
 /**
- * Removes the optional compress layer from a native stream's plaintext message, as memberlist net.go `readStream` does.
- * `bytes` starts after the label. The result starts with its type byte. It is a new buffer if the message was
- * compressed, and `bytes` itself otherwise.
+ * Decompresses a plaintext message from memberlist's own TCP transport, as memberlist net.go `readStream` does. `bytes`
+ * starts after the cluster label. The returned message starts with the message type byte. It is a new buffer if the
+ * input was compressed, and `bytes` itself otherwise.
  */
 export function decompressStream(
   bytes: Uint8Array,
@@ -228,7 +228,7 @@ export function encodeFencePing({ seqNo, node }: FencePing): Uint8Array {
 export function isFencePing(bytes: Uint8Array, at = 0, end = bytes.length): boolean {
   if (end - at < FENCE_MARK_AT + FENCE_MARK.length || bytes[at] !== MESSAGE_TYPE.ping) return false;
   const head = bytes[at + 1] as number;
-  // A map of up to 15 entries, and not an empty one.
+  // The message must start with a msgpack map of 1 to 15 entries.
   if ((head & 0xf0) !== 0x80 || head === 0x80) return false;
   for (let i = 0; i < FENCE_MARK.length; i++) if (bytes[at + FENCE_MARK_AT + i] !== FENCE_MARK[i]) return false;
   return true;

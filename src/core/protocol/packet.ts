@@ -35,7 +35,7 @@ interface Decoding extends PacketContent {
   readonly failures: CodecFailure[];
   truncatedParts: number;
   expandedLeft: number;
-  /** Messages and layers seen. */
+  /** How many messages and wrapping layers the decoder has seen so far. */
   seen: number;
 }
 

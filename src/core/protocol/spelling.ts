@@ -1,15 +1,16 @@
 /**
- * Detects msgpack structs that our two readers treat differently. The scanner, which the exploit filter
- * (policy/shield.ts) uses, accepts everything that any memberlist release accepts. The decoder, which quarantine and
- * merge detection use, accepts little more than what members actually write. A struct that only the scanner can read
- * would reach the app unseen by quarantine and merge detection, so the exploit filter rejects it.
+ * Ringfence has two msgpack readers, and this module detects structs that only one of them can read. The exploit filter
+ * (policy/shield.ts) uses the scanner, which accepts everything that any memberlist release accepts. Quarantine and
+ * merge detection use the decoder, which accepts little more than what members actually write. If only the scanner can
+ * read a struct, quarantine and merge detection would miss it on its way to the app. So the exploit filter rejects such
+ * a struct.
  */
 import { decodeStruct, type Schema } from './codec/msgpack.ts';
 import { skipValue } from './codec/msgpack-scan.ts';
 
 /**
- * The scanner has completely read the struct from `at` to `end`. Returns true if the decoder cannot read that struct.
- * Never throws.
+ * Returns true if `decodeStruct` cannot read the msgpack struct from `at` to `end`. The more lenient scanner
+ * (msgpack-scan.ts) must already have read the whole struct. Never throws.
  */
 export function eludesDecoder(bytes: Uint8Array, at: number, end: number, schema: Schema): boolean {
   return !isSpelledAsUsual(bytes, at, end) && !decodeStruct(bytes.subarray(at, end), 0, schema).ok;

@@ -15,9 +15,9 @@ import { MESSAGE_TYPE } from './message-type.ts';
 import type { MalformedReason } from './reason.ts';
 
 /**
- * The maximum number of bytes needed to decode a header: the type byte, address length, address, label header, the
- * first byte after it, and a digest. For Alertmanager, a frame of up to ALERTMANAGER_FRAME_MAX_BYTES replaces dskit's
- * prefix.
+ * The maximum number of bytes needed to decode a header. The sum starts with dskit's prefix: a type byte, an address
+ * length and an address. It then adds the label header, the first byte of the message, and a digest. An Alertmanager
+ * connection has a frame of up to ALERTMANAGER_FRAME_MAX_BYTES instead of dskit's prefix.
  */
 export const STREAM_HEADER_MAX_BYTES = 1 + 1 + 255 + LABEL_HEADER_BYTES + LABEL_MAX_BYTES + 1 + DSKIT_DIGEST_BYTES;
 

@@ -139,8 +139,9 @@ export function createStreamReader(visitor: StreamVisitor, bounds: StreamBounds 
       if (inner !== undefined) return { state: 'failed', failure: inner };
       return message.done ? DONE : message.verified ? BODY : READING;
     }
-    // If the decompressed message has a FINAL failure and the compress layer turns out to be corrupt further on, report
-    // the FINAL failure. Otherwise the result would depend on whether both arrive in the same chunk.
+    // The decompressed message may have a failure that stops the reader (see FINAL), and the compressed data may also
+    // be corrupt further on. In that case, report the message's failure. Otherwise the result would depend on whether
+    // both faults arrive in the same chunk.
     const final = inner !== undefined && FINAL.has(inner.reason) ? inner : undefined;
     const failure = final ?? compress.failure ?? (compress.done ? inner : undefined);
     if (failure !== undefined) return { state: 'failed', failure };
@@ -368,9 +369,9 @@ function noteNumber(field: number, bytes: Uint8Array, at: number, _end: number, 
 
 const COMPRESS_PLAN = scanPlan(COMPRESS);
 /**
- * `eludesDecoder` checks only whole structs. To check one unknown field of a compress layer, the reader puts one of
- * these prefixes in front of it, which makes a struct with that field alone. ONE_ENTRY is for a map entry. ONE_ELEMENT
- * is for a list element, and gives it an empty name.
+ * The reader uses `eludesDecoder` to check that an unknown field of a compress layer can be decoded. That function
+ * accepts only whole structs, so the reader adds one of these prefixes to turn the field into a one-field struct.
+ * ONE_ENTRY is the prefix for a map entry. ONE_ELEMENT is the prefix for a list element, and adds an empty field name.
  */
 const ONE_ENTRY = Uint8Array.of(0x81);
 const ONE_ELEMENT = Uint8Array.of(0x81, 0xa0);
@@ -387,7 +388,7 @@ class CompressReader {
   readonly #maxBytes: number;
   readonly #emit: (piece: Uint8Array) => void;
   readonly #pending = new ByteQueue();
-  /** The part of the struct that is being read. It is `buf` while the content of Buf arrives. */
+  /** Which part of the struct the reader is in. `buf` means the compressed bytes in the struct's Buf field. */
   #phase: 'head' | 'entries' | 'buf' | 'done' = 'head';
   #isMap = true;
   #entry = 0;
@@ -401,8 +402,8 @@ class CompressReader {
   #expanded = 0;
   #failure: CodecFailure | undefined;
   /**
-   * The decompression error in Buf, if any. The reader reports it only once the whole struct has arrived, because
-   * memberlist does not start to decompress before then.
+   * The error from decompressing the Buf field, if any. The reader reports the error only once the whole struct has
+   * arrived, because memberlist does not start to decompress before then.
    */
   #verdict: CodecReason | undefined = 'lzw_truncated';
 
@@ -458,7 +459,7 @@ class CompressReader {
     return found.next;
   }
 
-  /** Reads one entry of the struct. For Buf, it reads only the head. */
+  /** Reads one field of the struct. For the Buf field, it stops before the compressed bytes. */
   #next(bytes: Uint8Array): number {
     let at = 0;
     let field = this.#isMap || this.#entry >= COMPRESS_PLAN.fields.length ? -1 : this.#entry;
@@ -510,7 +511,7 @@ class CompressReader {
     return start;
   }
 
-  /** Consumes the bytes that belong to Buf, and returns their number. */
+  /** Consumes the compressed bytes of the struct's Buf field, and returns how many bytes it consumed. */
   #takeBuf(bytes: Uint8Array): number {
     const piece = bytes.subarray(0, this.#bufLeft);
     this.#bufLeft -= piece.length;

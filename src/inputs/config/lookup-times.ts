@@ -1,8 +1,8 @@
 /**
  * The schedule for looking up an unknown peer. The peer's frames wait up to `limits.strangerWait` for the result. If
- * that setting is shorter than its default, each look-up step starts earlier. The timeouts for peers and servers stay
- * the same, for two reasons: a late response is still useful for later frames, and a slow member must not be mistaken
- * for a missing one.
+ * that setting is shorter than its default, each look-up step starts earlier. However, peers and servers get as long as
+ * usual to respond, for two reasons. A late response is still useful for later frames, and a slow member must not be
+ * mistaken for a missing one.
  */
 
 /**
@@ -15,16 +15,16 @@ export const STRANGER_WAIT_MS = 2_000;
 export interface LookupTimes {
   /** When to retry an unanswered DNS query, measured from the first query. This tolerates two lost queries. */
   readonly dnsRetriesMs: readonly number[];
-  /** How long a look-up waits for a pod of the ring that has no address yet. */
+  /** If one of the ring's pods has no address yet, a look-up waits up to this long for the pod to get one. */
   readonly podAddressMs: number;
   /**
-   * The identity probe runs three checks. Each check starts when the previous one has failed or has run for this long,
-   * so the checks may overlap.
+   * To find out whether one of our members is at an address, the fence runs three checks (identity-probe.ts). Each
+   * check starts when the previous one has failed or has run for this long, so the checks may overlap.
    */
   readonly nextCheckMs: number;
   /**
-   * Applies when the identity probe could not query a member. The probe waits this long for its other checks before it
-   * reports the failure.
+   * The fence may be unable to send the ping that verifies a member (identity-probe.ts). It then waits up to this long
+   * for its other checks before it reports the failure.
    */
   readonly unableMs: number;
 }

@@ -62,7 +62,7 @@ export function findNotes(file: ConfigFile, raw: unknown, fences: readonly Fence
   return notes;
 }
 
-/** Notes that apply both to an entry of `fences` and to a gateway's fences. */
+/** Adds the notes that apply to any fence, whether it is configured under `fences` or run by a gateway. */
 function noteAnywhere(fence: FenceFile, stage: string, note: Say): void {
   noteInspection(fence, stage, note);
   noteWideNetworks(fence, note);

@@ -2,8 +2,8 @@
 import type { FenceFile } from './schema.ts';
 
 /**
- * Assigns a proxy port to each transparent fence that needs one. `open` holds the indices of those fences. The search
- * starts at the schema's default port, and skips ports that another fence uses or that `others` lists.
+ * Assigns a proxy port to each transparent fence whose index is in `open`. The search for a free port starts at the
+ * schema's default. It skips the ports that another fence uses, and the ports in the `others` argument.
  */
 export function chooseProxyPorts(
   fences: readonly FenceFile[],

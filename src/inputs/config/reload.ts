@@ -1,6 +1,6 @@
 /**
- * Reloads the configuration while the fences run. A new configuration is applied completely or not at all. Until it is
- * applied, the old one stays in effect.
+ * Reloads the configuration while the fences run. An invalid configuration changes nothing. If a valid one must wait
+ * until its stage is safe, only its allowlist applies in the meantime.
  */
 import { type Clock, wallTime } from '../../base/process/clock.ts';
 import type { Config } from './resolve.ts';

@@ -51,13 +51,13 @@ export interface FenceConfig {
    */
   readonly isLabelShared?: boolean | undefined;
   /**
-   * Whether a peer with the cluster label must also be on the allowlist. This applies only while the allowlist's DNS
-   * and pod lists are up to date (modes/leader/outside-members.ts).
+   * Whether a peer must be on the allowlist even if it sends the ring's cluster label. This applies only while the DNS
+   * results and pod lists that make up the allowlist are up to date (modes/leader/outside-members.ts).
    */
   readonly needsListing?: boolean | undefined;
   /**
    * Identifies this installation of the gateways. Another Kubernetes cluster may have a ring with the same name, and
-   * this ID tells the fences of the two rings apart. Set together with `needsListing`.
+   * this ID tells the fences of the two rings apart. This field and `needsListing` are set together.
    */
   readonly installation?: string | undefined;
   /**
@@ -66,15 +66,15 @@ export interface FenceConfig {
    */
   readonly takesAppLabel?: boolean | undefined;
   /**
-   * Whether all peers have at some point had the same cluster label as this sidecar. If so, the sidecar keeps that
-   * label at stages above `observe`.
+   * Whether this sidecar has ever seen all its peers use the same cluster label as it does. If so, the sidecar does not
+   * change its label while its stage is above `observe`.
    */
   readonly isLabelConfirmed?: boolean | undefined;
   /** Why the label looks like a mistake, and how to correct it. */
   readonly labelWarning?: string;
   /**
-   * The configured stage. If undefined, the initial stage comes from the state file, the fences of the first peers, or
-   * `floor`.
+   * The configured stage. If undefined, the fence takes its initial stage from the state file, from the fences of the
+   * first peers that it meets, or from `floor`.
    */
   readonly stage: Stage | undefined;
   /** Whether the fence advances through the stages automatically. */
@@ -103,7 +103,7 @@ export interface FenceConfig {
    * on the running fence.
    */
   readonly labelModes: LabelModes;
-  /** The fields of `labelModes` that the fence detects from its app's traffic. */
+  /** The names of the label modes (`sends`, `takes`, `wire`) whose values the fence detects from its app's traffic. */
   readonly learnedModes: readonly (keyof LabelModes)[];
   /**
    * Set if this fence replaces another one. It holds what the previous fence detected about the app's cluster label.
@@ -121,21 +121,27 @@ export interface FenceConfig {
   /** Patterns that member names must match. If empty, any name is allowed. */
   readonly names: readonly string[];
   /**
-   * How long an address stays allowed after it disappears from DNS. The fence also waits this long before it warns
-   * about a member that is not on the allowlist.
+   * How long an address stays allowed after it disappears from DNS. The same duration has a second use: if a member is
+   * not on the allowlist, the fence waits this long before it warns about the member.
    */
   readonly graceMs: number;
   readonly unterminatedTls: 'pass' | 'reject';
   readonly shield: boolean;
-  /** Whether foreign members are stripped from passing gossip. */
+  /** Whether the fence removes foreign members from the gossip that it forwards. */
   readonly quarantine: boolean;
   /** Whether the fence strips a member from gossip when the gateway knows that the member is a pod of another ring. */
   readonly stripsOtherRings: boolean;
   /** For this long after startup, every member listed in the ring's own gossip counts as belonging to the ring. */
   readonly warmUpMs: number;
-  /** The budget for inspecting frame contents beyond the label header. 0 turns inspection off. */
+  /**
+   * How many bytes per second the fence may inspect. Inspection reads the contents of frames beyond the label header. 0
+   * turns inspection off.
+   */
   readonly inspectBytesPerSecond: number;
-  /** When the fence rejects packets at this rate, the kernel starts to drop such packets instead. 0 turns this off. */
+  /**
+   * If the fence rejects more packets per second than this, the kernel starts to drop those packets before they reach
+   * the fence. 0 turns this off.
+   */
   readonly floodPacketsPerSecond: number;
   readonly encryption: {
     readonly keyFiles: readonly string[];
@@ -178,7 +184,7 @@ export type TransparentMode = { readonly kind: 'transparent' } & Readonly<NonNul
  */
 export const TAKE_APP_LABEL_VARIABLE = 'RINGFENCE_TAKE_APP_LABEL';
 
-/** The protocol that connections use for each `app.transport`, after any TLS has been terminated. */
+/** Maps each value of `app.transport` to the protocol that its connections carry once any TLS has been terminated. */
 const TRANSPORT_INSIDE = {
   auto: 'auto',
   native: 'native',
@@ -272,9 +278,9 @@ export function resolveFence(fence: FenceFile): FenceConfig {
 }
 
 /**
- * Returns the label modes (`sends`, `takes`, `wire`) that the fence detects from its app's traffic. It detects no modes
- * in two cases. First, if `sends` is configured: in every Ringfence release, that makes the other two modes default to
- * `none`. Second, in listen mode or without inspection: the fence then cannot see what the app sends.
+ * Returns the label modes (`sends`, `takes`, `wire`) that the fence detects from its app's traffic. The result is empty
+ * if `sends` is configured, because every Ringfence release then defaults the other two modes to `none`. The result is
+ * also empty in listen mode or without inspection, because the fence then cannot see what the app sends.
  */
 export function learnedModesOf({ app, wire, transparent, limits }: FenceFile): FenceConfig['learnedModes'] {
   if (app.sends !== undefined || transparent === undefined || limits.inspectBytesPerSecond === 0) return [];

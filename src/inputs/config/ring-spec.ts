@@ -9,7 +9,7 @@ import { describeIssue, formatPath } from './issues.ts';
 
 const { stage, quarantine, shield, wire, app, transparent, admit, tls } = ringSettings(fenceSchema.shape);
 
-/** Returns the schema of a group, reduced to the settings in `names`. */
+/** Takes the schema of a group of settings, such as `tls`. Returns a copy that has only the settings in `names`. */
 function only<Group extends z.ZodOptional>(group: Group, ...names: readonly string[]): Group {
   const { shape } = group.unwrap() as z.ZodObject;
   const kept = z.strictObject(Object.fromEntries(names.map((name) => [name, shape[name]])));

@@ -45,7 +45,10 @@ export function findFenceProblems(fence: FenceFile): Problem[] {
   return problems;
 }
 
-/** The error message for `local`. The setting is rejected rather than ignored, so that nobody assumes that it works. */
+/**
+ * The error message for a fence's `local` setting, which has no effect. The setting is rejected rather than ignored, so
+ * that nobody assumes that it works.
+ */
 const LOCAL_WHY = 'has no effect: to configure a gateway, replace the fences section with gateway';
 
 function checkMode({ transparent, listen, app, engine }: FenceFile, report: Report): void {

@@ -108,8 +108,8 @@ export class FenceAdmission {
   #identity: IdentityRules | undefined;
   #answeredMs: number | undefined;
   /**
-   * The callbacks of pending `ask` calls. They run after each response from a source. proxy/pending-frames.ts limits
-   * the number of pending calls.
+   * One callback for each call of `ask()` that is still waiting. The callbacks run whenever DNS or the API server
+   * responds. proxy/pending-frames.ts limits the number of waiting calls.
    */
   readonly #waiting = new Set<() => void>();
   #onChange: (rules: AdmissionRules) => void = () => {};
@@ -155,8 +155,8 @@ export class FenceAdmission {
   }
 
   /**
-   * Reads address information from the gossip view now, without waiting for the next poll. Call this when the fence has
-   * just rejected a peer because of the peer's address.
+   * Updates the allowlist from what gossip says about member addresses, without waiting for the next poll. Call this
+   * when the fence has just rejected a peer because of the peer's address.
    */
   readGossip(): void {
     const { gossip, clock } = this.#options;
@@ -172,7 +172,8 @@ export class FenceAdmission {
    */
   async ask({ address }: UnclearPeer): Promise<void> {
     this.readGossip();
-    // If a source already lists the peer, the fence rejected the peer for another reason, and a query cannot help.
+    // If DNS or the API server already lists the peer, the fence rejected it for another reason. Asking again cannot
+    // help.
     if (this.#listed.has(address)) return;
     const roundOver = this.#resolver.ask();
     let check = () => {};
@@ -213,9 +214,9 @@ export class FenceAdmission {
   }
 
   /**
-   * An address that disappears from the sources stays allowed for a grace period. This returns whether nothing but that
-   * grace period can still allow `address`. That is the case if sources are configured, no source lists the address,
-   * and no configured CIDR contains it.
+   * Whether `address` will be rejected once any grace period has ended. An address stays allowed for that period after
+   * it disappears from the sources (DNS or the pod list). Returns true if sources are configured, no source lists the
+   * address, and no configured CIDR contains it.
    */
   isLeaving(address: string): boolean {
     return this.#config.sources.length > 0 && !this.#listed.has(address) && !this.#byCidr.admits(address);
@@ -305,16 +306,16 @@ export class FenceAdmission {
     if (this.answered()) this.#answeredMs ??= this.#options.clock.now();
     this.#updateIdentity();
     this.#updateRules();
-    // Update the rules first. An address must already be allowed when the fence clears the evidence that the address is
-    // foreign.
+    // `absolve` makes the fence forget that an address seemed foreign. The address must already be allowed by then, so
+    // this line must come after the rules are updated.
     for (const address of newlyListed) this.#options.absolve(address);
     // One source may respond long before another, and a frame should not wait for the remaining sources.
     for (const check of this.#waiting) check();
   }
 
   /**
-   * Tells the gossip view which rules members must match. Member addresses are not checked until every source has
-   * responded.
+   * Passes the rules that members must match to the code that inspects gossip. Member addresses are not checked until
+   * every source (DNS or the pod list) has responded.
    */
   #updateIdentity(): void {
     const { cidrs, sources, names } = this.#config;

@@ -1,7 +1,8 @@
 /**
  * Finds the expected members of one ring through DNS and the Kubernetes API server. Each fence queries these sources on
- * its own schedule (resolver.ts). A foreign member can keep triggering look-ups at one fence. With a shared schedule,
- * that would delay the look-ups of the other fences, which can hold a new member's frames only for a limited time.
+ * its own schedule (resolver.ts), for the following reason. A foreign member can keep triggering look-ups at one fence.
+ * If the fences shared a schedule, those look-ups would delay the look-ups of the other fences. A fence cannot wait
+ * long, because it can queue a new member's frames only for a limited time.
  */
 
 import type { Source } from '../../core/policy/source.ts';
@@ -12,11 +13,11 @@ import type { PodList } from './pod-lists.ts';
 import type { SourceAnswer } from './resolver.ts';
 import { type SelectedPodsOptions, watchSelectedPods } from './selected-pods.ts';
 
-/** One fence's access to the sources. */
+/** One fence's access to DNS and to the ring's pod list. */
 export interface Subscription {
   /**
-   * Looks up a source, and rejects with an Error that explains any failure. `signal` aborts it. With `atOnce`, it does
-   * not wait for pods that have no address yet.
+   * Looks up a DNS name or a pod list. On failure, rejects with an Error that explains the cause. `signal` aborts the
+   * look-up. If `atOnce` is true, the look-up does not wait for pods that have no address yet.
    */
   lookup(source: Source, signal: AbortSignal, atOnce: boolean, times?: LookupTimes): Promise<SourceAnswer>;
   stop(): void;
@@ -33,8 +34,8 @@ export class Discovery {
   }
 
   /**
-   * Subscribes a fence to the sources, and calls `onChange` whenever the pods change. `selection` is the fence's
-   * `admit.pods` setting. The selected pods are watched until the subscription stops.
+   * Gives a fence access to DNS and to the pod list, and calls `listener.onChange` whenever the pods change.
+   * `selection` is the fence's `admit.pods` setting. The selected pods are watched until the subscription stops.
    */
   subscribe(selection: PodSelection | undefined, listener: SelectedPodsOptions): Subscription {
     const pods =

@@ -14,7 +14,10 @@ import { readSmallFile } from '../config/secrets/watched-files.ts';
 import { parseDnsName } from '../config/units.ts';
 import type { SourceAnswer } from './resolver.ts';
 
-/** The maximum number of targets of an SRV name. A 64 KiB DNS message holds fewer. Each target costs two queries. */
+/**
+ * The maximum number of targets of an SRV name. Each target costs two queries. Even a 64 KiB DNS message cannot hold
+ * this many targets.
+ */
 const TARGETS_MAX = 2_000;
 /** How many targets are resolved concurrently. */
 const TARGETS_AT_ONCE = 32;
@@ -54,9 +57,9 @@ type Outcome<T> =
 /** The last known addresses of each host, by address family. */
 type Memory = Map<string, Readonly<Partial<Record<Family, readonly string[]>>>>;
 
-/** The last successful result for a name. */
+/** The result of the last successful lookup of a DNS name. */
 interface Known {
-  /** The search-list candidate that resolved. */
+  /** The full name that resolved, including the search domain if one was appended. */
   readonly candidate: string;
   readonly hosts: Memory;
 }
@@ -85,9 +88,9 @@ export function createDnsLookup({ servers, resolvConf = readResolvConf, clock }:
 }
 
 /**
- * Returns the result of the first candidate (the name with or without a search domain) that resolves. The candidate
- * that resolved last time is authoritative. If it now fails or has no records, the later candidates are ignored. They
- * are tried only if it returns NXDOMAIN.
+ * Returns the result of the first candidate that resolves. The candidates are the name with and without each search
+ * domain. If a candidate resolved last time, the candidates after it are tried only if it now returns NXDOMAIN. They
+ * are not tried if it fails or has no records.
  */
 async function firstAnswer(
   candidates: readonly string[],
@@ -99,11 +102,10 @@ async function firstAnswer(
     const isKnown = candidate === before?.candidate;
     return { candidate, hosts, isKnown, outcome: lookUp(candidate, isKnown ? before.hosts : new Map(), hosts) };
   };
-  // The candidate that resolved last time and all candidates before it must be queried in any case. Query them
-  // concurrently, so that a slow server causes only one delay.
+  // Every name in `candidates`, up to and including the one that resolved last time, must be queried in any case. Query
+  // those names concurrently, so that a slow server causes only one delay.
   const early = candidates.slice(0, candidates.indexOf(before?.candidate ?? '') + 1).map(begin);
-  // If the candidate that resolved last time resolves again, stop waiting for earlier candidates that have not
-  // responded.
+  // If the name that resolved last time resolves again, stop waiting for the names that come before it in `candidates`.
   const overtaken = new Promise<Outcome<never>>((resolve) => {
     void early.at(-1)?.outcome.then(({ is }) => is === 'found' && resolve({ is: 'absent' }));
   });
@@ -121,7 +123,8 @@ async function firstAnswer(
     if (isKnown && found.is !== 'absent') break;
     if (isKnown) isGone = true;
   }
-  // If the previously resolved name no longer exists, a failure in another search domain is irrelevant.
+  // If the name that resolved last time now returns NXDOMAIN, report it as absent, even if a query in another search
+  // domain failed.
   if (failure !== undefined && !isGone) throw new Error(failure);
   const problem = isEmpty ? 'no addresses' : 'no such name (NXDOMAIN)';
   return { answer: { addresses: [], isAbsent: !isEmpty, problem } };
@@ -200,8 +203,8 @@ export const LAST_RETRY_MS = 3_000;
 /** The timeout of a query, including its retries. */
 export const ANSWER_WAIT_MS = 5_000;
 /**
- * The c-ares timeout is longer than ANSWER_WAIT_MS, so that ANSWER_WAIT_MS expires first. c-ares makes a second try in
- * case a server fails immediately.
+ * The c-ares timeout is deliberately long, so that our own timeout (ANSWER_WAIT_MS) expires first. The second try is
+ * used only if a server fails immediately.
  */
 const ARES = { timeout: 60_000, tries: 2 } as const;
 

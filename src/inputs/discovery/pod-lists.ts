@@ -12,8 +12,8 @@ import type { SourceAnswer } from './resolver.ts';
 const FIRST_LIST_MS = 1_500;
 
 /**
- * A sibling is a pod of the same release as the members, but without the member label. Once a sibling is scheduled, it
- * is expected to get an address for this long. The time is limited because most siblings never gossip, and a pod may
+ * How long to wait for a sibling to get an address after it has been scheduled. A sibling is a pod of the same release
+ * as the members, but without the member label. The wait is limited because most siblings never gossip, and a pod may
  * stay pending forever.
  */
 export const SIBLING_EXPECTED_MS = 60_000;
@@ -48,8 +48,8 @@ export interface PodList {
 
 export interface WatchedPods {
   /**
-   * Rejects until the API server has listed the pods once. With `atOnce` it does not wait for a pod that has no address
-   * yet.
+   * Returns the addresses of the ring's pods. Rejects if the initial pod list has not arrived from the API server. If
+   * `atOnce` is set, does not wait for pods that have no address yet.
    */
   lookup(signal: AbortSignal, atOnce: boolean, times?: LookupTimes): Promise<SourceAnswer>;
   stop(): void;
@@ -57,14 +57,14 @@ export interface WatchedPods {
 
 interface RingPods {
   readonly addresses: readonly string[];
-  /** A pod can have several addresses. This holds one list of addresses for each such pod. */
+  /** The addresses of the pods that have more than one address, grouped by pod. */
   readonly hosts: readonly (readonly string[])[];
   /**
    * The addresses of siblings (pods of the same release without the member label). These addresses are allowed, but a
    * member does not have to run at them.
    */
   readonly optional?: readonly string[];
-  /** The deadline until which a pod without an address is expected to get one. */
+  /** When to stop waiting for pods that have no address yet. */
   readonly expectsUntilMs: number;
   /** The Services that route to the ring's pods. The array object stays the same until the Services change. */
   readonly services?: readonly RingService[] | undefined;

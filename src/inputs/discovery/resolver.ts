@@ -9,7 +9,10 @@ import { canonicalAddress } from '../../core/policy/admission.ts';
 import type { RingService } from '../../core/policy/ring-services.ts';
 import { type Source, sourceText } from '../../core/policy/source.ts';
 
-/** The minimum interval between the starts of two look-up rounds, so that a peer cannot control the DNS query rate. */
+/**
+ * The resolver looks up all sources together, in rounds. This is the minimum interval between the starts of two rounds.
+ * An unknown peer triggers a round, so without this limit a peer could control the DNS query rate.
+ */
 export const ROUND_GAP_MS = 1_000;
 
 /**
@@ -36,8 +39,8 @@ export const LEFT_MAX = 10_000;
 /** The result of one look-up. */
 export interface SourceAnswer {
   /**
-   * IP addresses in any order and notation. If part of the look-up failed, the list includes the addresses that the
-   * failed part returned previously.
+   * IP addresses in any order and notation. A look-up can consist of several queries. If one of them fails, the list
+   * includes the addresses that this query returned previously.
    */
   readonly addresses: readonly string[];
   /** A one-line description of a problem that did not prevent an answer. */
@@ -45,11 +48,11 @@ export interface SourceAnswer {
   /** Whether the name does not exist. */
   readonly isAbsent?: boolean;
   /**
-   * Whether the answer is authoritative: it passed through no cache, and no server can have lost an address. An address
-   * that is missing from an authoritative answer gets no grace period.
+   * Whether the answer is authoritative: it passed through no cache, and no server can have left out an address by
+   * mistake. An address that is missing from an authoritative answer gets no grace period.
    */
   readonly isExact?: boolean;
-  /** When the answer was last known to be up to date. If unset, the answer is current. */
+  /** Set if the answer may be stale. It is the last time at which the answer was known to be correct. */
   readonly asOfMs?: number;
   /**
    * A host can have several addresses, and its member appears at only one of them. This holds one list of addresses for
@@ -57,8 +60,8 @@ export interface SourceAnswer {
    */
   readonly hosts?: readonly (readonly string[])[];
   /**
-   * The subset of `addresses` at which a member does not have to run. These addresses are allowed, but are never
-   * reported as missing members.
+   * The entries of `addresses` that may or may not have a member. The fence allows these addresses, but never reports a
+   * member as missing there.
    */
   readonly optional?: readonly string[];
   /** The Services that route to these addresses. The array object stays the same until the Services change. */
@@ -78,21 +81,24 @@ export interface SourceStatus extends Source {
 interface ResolverOptions {
   readonly sources: readonly Source[];
   /**
-   * Looks up one source, and rejects with an Error that gives a short reason. It should settle soon after `signal` is
-   * aborted. With `atOnce`, it does not wait for pods that have no address yet.
+   * Looks up one source. On failure, it rejects with an Error that gives a short reason. The promise should settle soon
+   * after `signal` is aborted. If `atOnce` is true, the look-up does not wait for pods that have no address yet.
    */
   lookup(source: Source, signal: AbortSignal, atOnce: boolean): Promise<SourceAnswer>;
   readonly clock: Clock;
-  /** The interval between the starts of two rounds. */
+  /** How often all sources are looked up, measured from one start to the next. */
   readonly refreshMs: number;
   /** How long an address stays allowed after it disappears from the answers. */
   readonly graceMs: number;
   /**
    * Called when `addresses()`, `listed()`, `services()` or `answered()` changes. `newlyListed` holds the addresses that
-   * no source listed before. It is empty for a source's first answer.
+   * no source listed before, but is empty when a source answers for the first time.
    */
   onChange(newlyListed: readonly string[]): void;
-  /** Called when a source starts failing or its answer becomes empty, and without `why` when it recovers. */
+  /**
+   * Called with a reason in `why` when a source starts failing or its answer becomes empty. Called with undefined when
+   * the source recovers.
+   */
   onProblem(source: Source, why: string | undefined): void;
 }
 
@@ -114,10 +120,13 @@ export class SourceResolver {
   #listed: readonly string[] = [];
   #listedByDns: readonly string[] = [];
   #isRunning = false;
-  /** The scheduled or running round. Always set while the resolver is running and has sources. */
+  /** The round of look-ups that is scheduled or running. Always set while the resolver is running and has sources. */
   #round: Round | undefined;
   #isUnderWay = false;
-  /** Set if the sources changed during a round, so that the next round starts as early as possible. */
+  /**
+   * Set if the sources changed while look-ups were running. The next round of look-ups then starts as early as
+   * possible.
+   */
   #hasNewSources = false;
   #roundStartedMs = Number.NEGATIVE_INFINITY;
   #cancelExpiry = () => {};
@@ -154,7 +163,7 @@ export class SourceResolver {
     return this.#states.flatMap(({ hosts }) => hosts);
   }
 
-  /** Returns the addresses that are allowed although a member does not have to run at them, from all sources. */
+  /** Returns the allowed addresses that may or may not have a member. The result covers all sources. */
   optional(): ReadonlySet<string> {
     return new Set(this.#states.flatMap(({ optional }) => optional));
   }
@@ -178,22 +187,25 @@ export class SourceResolver {
   }
 
   /**
-   * Starts a round as soon as ROUND_GAP_MS allows, or joins the running round. Resolves when that round ends, or
-   * immediately if the resolver is stopped. Never rejects.
+   * Looks up all sources as soon as ROUND_GAP_MS allows, unless those look-ups are already running. Resolves when the
+   * look-ups end, or immediately if the resolver is stopped. Never rejects.
    */
   ask(): Promise<void> {
     return this.#nextRound()?.over ?? Promise.resolve();
   }
 
-  /** Looks up the pods immediately, outside any round, so that a slow DNS server does not delay pod changes. */
+  /**
+   * Looks up the pods immediately and separately from the other sources, so that a slow DNS server does not delay pod
+   * changes.
+   */
   renewPods(): void {
     const state = this.#states.find(({ source }) => source.kind === 'pods');
     if (state !== undefined && this.#isRunning) this.#lookUp(state, true, () => this.#isRunning);
   }
 
   /**
-   * Replaces the sources and schedules a round. The addresses of a removed source stay allowed until the grace period
-   * has ended and all other sources have answered.
+   * Replaces the sources and schedules a look-up of all of them. The addresses of a removed source stay allowed until
+   * the grace period has ended and all other sources have answered.
    */
   change({ sources, graceMs }: Pick<ResolverOptions, 'sources' | 'graceMs'>): void {
     const nowMs = this.#options.clock.now();
@@ -218,7 +230,7 @@ export class SourceResolver {
     this.#nextRound();
   }
 
-  /** Cancels the running round and discards its results. Known addresses are kept. */
+  /** Cancels the running look-ups and discards their results. Known addresses are kept. */
   stop(): void {
     this.#isRunning = false;
     this.#cancelExpiry();
@@ -233,8 +245,8 @@ export class SourceResolver {
   }
 
   /**
-   * Returns the running round, or schedules the next one as early as ROUND_GAP_MS allows. Returns undefined if the
-   * resolver is stopped or has no sources.
+   * Returns the round of look-ups that is running. If there is none, schedules one as early as ROUND_GAP_MS allows.
+   * Returns undefined if the resolver is stopped or has no sources.
    */
   #nextRound(): Round | undefined {
     if (!this.#isRunning || this.#states.length === 0) return undefined;
@@ -248,7 +260,7 @@ export class SourceResolver {
     const { clock } = this.#options;
     const waitMs = atMs - clock.now();
     this.#round?.cancel();
-    // Reuse the promise of a rescheduled round, because callers may already be waiting for it.
+    // If look-ups were already scheduled for another time, reuse their promise, because callers may be waiting for it.
     const round = { ...(this.#round ?? createCompletion()), atMs, cancel: () => {} };
     this.#round = round;
     if (waitMs <= 0) this.#startRound(round);
@@ -275,7 +287,8 @@ export class SourceResolver {
   #endRound(round: Round): void {
     this.#isUnderWay = false;
     this.#round = undefined;
-    // Expiry was suspended during the round, because an address may move from one source to another.
+    // No addresses expired while the look-ups ran, because an address may move from one source to another. Catch up
+    // now.
     this.#expire();
     this.#planRound(this.#roundStartedMs + (this.#hasNewSources ? ROUND_GAP_MS : this.#options.refreshMs));
     round.end();
@@ -355,7 +368,10 @@ export class SourceResolver {
     if (state.setProblem(why)) this.#options.onProblem(state.source, why);
   }
 
-  /** Drops addresses whose grace period has ended, and schedules the next expiry. Does nothing during a round. */
+  /**
+   * Drops addresses whose grace period has ended, and schedules the next expiry. Does nothing while a round of look-ups
+   * is running.
+   */
   #expire(): void {
     if (this.#isUnderWay) return;
     this.#cancelExpiry();
@@ -417,9 +433,12 @@ class SourceState {
   readonly key: string;
   /** The addresses in the last successful answer. */
   listed: ReadonlySet<string> = new Set();
-  /** One list of addresses for each host that has more than one address, from the last successful answer. */
+  /**
+   * Some hosts in the last successful answer have several addresses. This holds one list of addresses for each such
+   * host.
+   */
   hosts: readonly (readonly string[])[] = [];
-  /** The addresses at which a member does not have to run, from the last successful answer. */
+  /** The addresses in the last successful answer that may or may not have a member. */
   optional: readonly string[] = [];
   /** The Services in the last successful answer. */
   services: readonly RingService[] | undefined;

@@ -27,8 +27,8 @@ export function watchSelectedPods(
   const cluster = selectionText(selection);
   const about = sourceText({ kind: 'pods', name: cluster });
   const lists = createPodLists(clock);
-  // This callback is empty because `takePods` calls `onChange` itself. It does so even if the addresses are unchanged,
-  // to mark the answer as fresh.
+  // This callback is empty because `takePods` calls `onChange` itself. `takePods` does so even if the addresses are
+  // unchanged, to show that the list of addresses is still up to date.
   const pods = lists.of(cluster).watch(() => {});
   const report = (code: string, text: string) => onFault({ code, about, message: `admit.pods (${cluster}): ${text}` });
   let watch: PodWatch | undefined;

@@ -15,11 +15,14 @@ const OPEN = 0x7b;
 const CLOSE = 0x7d;
 
 export interface ListReader {
-  /** Returns the number of buffered bytes. Throws a SyntaxError if an object is not valid JSON. */
+  /**
+   * Parses the next chunk of the response, and returns how many bytes are still buffered. Throws a SyntaxError if an
+   * object is not valid JSON.
+   */
   push(chunk: Buffer): number;
   /**
-   * Returns the list itself, with each object in `items` replaced by 0. Throws a SyntaxError if the list is not valid
-   * JSON.
+   * Returns the list without its objects, which have already been passed to `take`. `items` holds a 0 as a placeholder
+   * for each object. Throws a SyntaxError if the list is not valid JSON.
    */
   end(): unknown;
 }

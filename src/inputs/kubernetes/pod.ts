@@ -118,7 +118,7 @@ function isPrivileged(container: unknown): boolean {
 }
 
 /**
- * Limits on the annotations that a watch keeps per pod. Ringfence defines about 30 annotations, and the longest value
+ * Limits on the annotations that are cached for each pod. Ringfence defines about 30 annotations, and the longest value
  * that a gateway needs is a ring's name.
  */
 export const ANNOTATIONS_MAX = { count: 64, bytes: 2_048 } as const;

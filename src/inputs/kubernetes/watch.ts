@@ -14,7 +14,10 @@ const PAGE_OBJECTS = 200;
  */
 export const OBJECTS_MAX = 50_000;
 
-/** How long a watch that exceeded OBJECTS_MAX waits before it lists again. Such a list is expensive for the server. */
+/**
+ * How long a watch that exceeded OBJECTS_MAX waits before it lists again. Listing that many objects is expensive for
+ * the API server.
+ */
 const TOO_MANY_PAUSE_MS = 600_000;
 
 /** The maximum backoff after failures. */
@@ -36,7 +39,7 @@ const SETTLED_MS = 10_000;
 export interface Collection<T> {
   readonly path: string;
   readonly query: Query;
-  /** Returns undefined for anything that is not such an object. */
+  /** Parses one object. Returns undefined if it is not a valid object of this collection. */
   read(object: unknown): T | undefined;
 }
 

@@ -15,7 +15,7 @@ export interface GatewayNode {
   /** The environment variables of the gateway's process. */
   readonly environment: NodeJS.ProcessEnv;
   readonly api: WritableApi;
-  /** Creates the data path of each fence. */
+  /** Creates each fence's engine, which is the part of the fence that forwards gossip. */
   readonly engines: FenceEnv['engines'];
   readonly scheduler: InspectionScheduler;
   /** Creates a watch of the configuration file. Once started, it calls `onChange` with each new valid configuration. */

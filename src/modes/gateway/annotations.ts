@@ -146,7 +146,10 @@ export function parseAnnotation(name: string, text: string): { readonly value: u
   return { fault: problems.map(({ message }) => message).join('; ') };
 }
 
-/** Returns the error of the first invalid essential annotation. A pod with such an error must be skipped. */
+/**
+ * Returns the error for the first invalid annotation that is in ESSENTIAL_ANNOTATIONS. Those annotations have no safe
+ * default, so a pod with such an error must be skipped.
+ */
 export function essentialError({ errors }: PodAnnotations): string | undefined {
   return [...errors].find(([name]) => ESSENTIAL_ANNOTATIONS.has(name))?.[1];
 }

@@ -14,10 +14,10 @@ import { appIdOf } from './known-apps.ts';
 import type { PodOrigin, PodPlan } from './plan.ts';
 
 /**
- * The ways in which a ring can be named:
- * - `release`: by `gateway.cluster`.
- * - `app`: with the app's name added, because another app in the same Helm release already has the default name.
- * - `table`: by the app's row in KNOWN_APPS.
+ * The ways in which a ring can get its name:
+ * - `release`: the ring has the default name, which comes from the `gateway.cluster` setting.
+ * - `app`: the name includes the app's name, because another app in the same Helm release already has the default name.
+ * - `table`: the name comes from the app's entry in KNOWN_APPS.
  */
 export const NAMINGS = ['release', 'app', 'table'] as const;
 export type Naming = (typeof NAMINGS)[number];
@@ -27,17 +27,17 @@ export interface AppRecord {
   readonly id: string;
   readonly naming: Naming;
   /**
-   * Set if `gateway.selector` matches the app's pods, so that they need no automatic discovery. The record then takes
-   * effect only once the selector is removed.
+   * Set if `gateway.selector` matches the app's pods, so that they need no automatic discovery. The gateway then
+   * applies this record only after someone removes the selector.
    */
   readonly isBySelector?: boolean;
   /** Whether the app's ring is above `observe`. */
   readonly isAdvanced: boolean;
   /**
-   * How to classify the app's siblings: its pods that lack the Kubernetes label that marks gossip members, but may
-   * gossip anyway. A sibling's origin (how it was discovered) is normally derived from the app's members. This copy is
-   * used while the API server lists no members, as when the only one is being replaced. The GossipRings do not store
-   * it.
+   * Some of an app's pods may gossip although they lack the Kubernetes label that marks gossip members. These pods are
+   * called siblings. The gateway normally classifies a sibling by how it discovered the app's members. This field is a
+   * copy of that information for when the API server lists no members, for example while the only member is being
+   * replaced. The GossipRings do not store this field.
    */
   readonly ofSiblings?: PodOrigin | undefined;
 }
@@ -48,7 +48,10 @@ interface AppMember {
   readonly rings: PodPlan['rings'];
 }
 
-/** If an app has `isBySelector`, a GossipRing's status shows this value as the app's naming, instead of `release`. */
+/**
+ * A GossipRing's status shows how each app's ring was named. For an app with `isBySelector`, it shows this value
+ * instead of `release`.
+ */
 export const BY_SELECTOR = 'selector';
 
 /** Groups members by their app's ID (`appIdOf`). */
@@ -56,7 +59,10 @@ export function membersByApp<One extends AppMember>(members: readonly One[]): Re
   return groupBy(members, appOfMember);
 }
 
-/** Returns the ID of the member's app, or an empty list if the pod has finished, is skipped or has no app ID. */
+/**
+ * Returns the ID of the member's app. Returns an empty list if the pod has terminated, if the gateway skips the pod, or
+ * if the pod has no app ID.
+ */
 export function appOfMember({ pod, origin }: AppMember): string | readonly [] {
   return pod.finished || origin?.whySkipped !== undefined ? [] : (appIdOf(pod) ?? []);
 }
@@ -95,15 +101,16 @@ export class AppNamings {
     this.#onChange = onChange;
   }
 
-  /** Restores the records that the previous gateway on this node saved. `apps` is that gateway's result of `list`. */
+  /** Restores the records that the previous gateway on this node got from `list()` and saved. */
   restore(apps: readonly AppRecord[]): void {
     this.#local = new Map(apps.map((app) => [app.id, app]));
   }
 
   /**
-   * Sets the records that come from the GossipRings. An app can appear in several GossipRings: when the leader moves an
-   * app out of its Helm release's ring, the new naming appears in the old ring's GossipRing first. If an app has
-   * several records, the one whose naming comes last in NAMINGS wins, and then one that is above `observe`.
+   * Sets the records that come from the GossipRings. One app can have a record in several GossipRings. For example,
+   * when the leader moves an app out of its Helm release's ring, it first records the change in the old ring's
+   * GossipRing. The record whose `naming` comes last in NAMINGS wins. In a tie, a record whose ring is above `observe`
+   * wins.
    */
   setFromGossipRings(apps: readonly AppRecord[]): void {
     const rank = (app: AppRecord) =>
@@ -124,8 +131,8 @@ export class AppNamings {
   }
 
   /**
-   * Whether the gateway must keep watching automatically discovered pods although a selector is configured. It must if
-   * such pods belong to a ring above `observe`, because they keep their fences.
+   * Whether the gateway must keep watching automatically discovered pods even when a selector is configured. Such pods
+   * keep their fences if their ring is above `observe`, so the gateway must still watch them.
    */
   needsDiscoveryWatch(): boolean {
     return [...this.#local.values(), ...this.#fromGossipRings.values()].some(keepsFencesOutsideSelector);
@@ -150,9 +157,9 @@ export class AppNamings {
       const [local, shared] = [this.#local.get(id), this.#fromGossipRings.get(id)].map((one) =>
         one?.naming === naming ? one : undefined,
       );
-      // How an app's ring is named depends on the other apps in its Helm release. The apps of a new release appear one
-      // after another, and each gateway may see a different one first. So that gateways do not record different
-      // namings, wait until one of the app's pods has an address.
+      // The name of an app's ring depends on the other apps in its Helm release. The apps of a new release appear one
+      // after another, so gateways that see different apps first could name the ring differently. To avoid that, record
+      // nothing until one of the app's pods has an address.
       if (local === undefined && members.every(({ pod }) => pod.addresses.length === 0)) continue;
       const here = rings.flatMap((ring) => advanced.get(ring) ?? []);
       const isAdvanced = here.length > 0 ? here.includes(true) : ((shared ?? local)?.isAdvanced ?? false);

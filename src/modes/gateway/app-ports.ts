@@ -42,10 +42,11 @@ export class AppPorts {
   #runningSinceMs: number | undefined;
   #notReadyAtMs = Number.NEGATIVE_INFINITY;
   /**
-   * Whether the pod is a sibling that is still starting. A sibling lacks the Kubernetes label that marks gossip
-   * members, but is in the same Helm release as some members, so it may gossip too. It counts as starting while it is
-   * not ready, and for START_WITHIN_MS afterwards, because a pod without a readiness probe is ready before its app
-   * listens.
+   * Whether the pod is a sibling that is still starting. A sibling is a pod in the same Helm release as some members,
+   * but without the Kubernetes label that marks members. It may gossip too.
+   *
+   * A pod without a readiness probe becomes ready before its app listens. So a sibling counts as starting until it has
+   * been ready for START_WITHIN_MS.
    */
   #isStarting = false;
   #nextCheckMs = 0;
@@ -57,8 +58,8 @@ export class AppPorts {
   }
 
   /**
-   * Checks which gossip ports the pod listens on, and whether its running `fences` have seen only HTTP/2 there, if a
-   * check is due. Returns whether anything has changed.
+   * If a check is due, checks which gossip ports the pod listens on. Also checks whether the pod's running `fences`
+   * have seen only HTTP/2 on those ports. Returns whether anything has changed.
    */
   check(planned: PlannedPod, fences: readonly FenceState[], nowMs: number): boolean {
     const wasStarting = this.#isStarting;
@@ -91,8 +92,8 @@ export class AppPorts {
   }
 
   /**
-   * Whether the pod was selected only as a sibling (a possible member from the same release), and has not been seen
-   * listening on any of its rings' ports. Such a pod is not a member.
+   * A sibling is a pod that was selected only because it is in the same Helm release as some members. Returns true for
+   * a sibling that has never been seen listening on a gossip port of its rings. Such a pod is not a member.
    */
   isNonMemberSibling({ origin }: PodFacts): boolean {
     return origin?.siblingOf?.every(({ port }) => this.#isOpen.get(port) !== true) ?? false;
@@ -109,10 +110,11 @@ export class AppPorts {
 
   /**
    * Returns the plan without the fences that the pod does not need:
-   * - A sibling (a possible member from the same release) gets a fence only once it listens on the gossip port.
-   * - A pod of a known app gets its fence immediately. It loses the fence if it becomes ready without listening, as a
-   *   single Alertmanager does.
-   * - An explicitly selected pod keeps its fence, and so does a pod of an app with components that never gossip.
+   * - A sibling is a pod that was selected only because it is in the same Helm release as some members. It gets a fence
+   *   only once it listens on the gossip port.
+   * - A pod of an app that Ringfence recognises gets its fence immediately. It loses the fence if it becomes ready
+   *   without listening. For example, Alertmanager does not listen if it has only one replica.
+   * - An explicitly selected pod keeps its fence. So does any pod of an app that has components that never gossip.
    *
    * `isAdvanced` is true if the pod's ring is above `observe`.
    */
@@ -134,9 +136,9 @@ export class AppPorts {
   #needsFence(pod: Pod, origin: PodFacts['origin'], port: number, mayOpen: boolean): boolean {
     if (this.#http2.has(port)) return false;
     const isOpen = this.#isOpen.get(port);
-    // A sibling (a possible member from the same release) normally gets a fence only once it listens on the port. But
-    // if it matches KNOWN_APPS, the webhook makes the pod wait for its fence before the app starts. Such a sibling
-    // therefore needs a fence while it is starting.
+    // A sibling is a pod that was selected only because it is in the same Helm release as some members. It normally
+    // gets a fence only once it listens on the port. But if the sibling matches KNOWN_APPS, the webhook delays its app
+    // until the fence exists. Such a sibling therefore needs a fence while it is starting.
     if (origin?.siblingOf !== undefined) return isOpen === true || (this.#isStarting && knownAppOf(pod) !== undefined);
     return origin?.app === undefined || origin.app.hasIdlePods === true || isOpen !== false || mayOpen;
   }
@@ -146,8 +148,8 @@ export class AppPorts {
  * Whether the fence has seen only HTTP/2 on the gossip port, in which case the pod does not need the fence. Only
  * connections that the app opened count, so that a peer cannot cause the removal of the fence.
  *
- * This applies only at `observe`, where removing a fence is harmless even if the pod turns out to be a member. A member
- * without a fence then keeps its ring from advancing to a stage that would cut it off.
+ * This applies only at `observe`, where removing a fence is harmless. If the pod turns out to be a member, its ring
+ * will not advance to a stage that would cut the pod off.
  */
 function carriesOnlyHttp2(fence: FenceState): boolean {
   const { machine } = fence.adoption;

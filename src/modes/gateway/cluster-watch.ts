@@ -22,7 +22,7 @@ import { type ClusterSnapshot, openPodFile, type PodFile } from './pod-file.ts';
 import type { PodHistory } from './pod-history.ts';
 import { isSelected } from './selection.ts';
 
-/** How long the gateway waits for the API server before it falls back to the pod file. */
+/** How long the gateway waits for the API server before it falls back to the pods that are cached on disk. */
 const API_WAIT_MS = 5_000;
 const NO_ANSWER = 'the API server has not responded yet';
 
@@ -31,15 +31,18 @@ export interface GossipRingView {
   /** Whether the initial list request is still in progress. */
   isListing(): boolean;
   /**
-   * The accepted spec and the cluster labels of each ring, keyed by GossipRing name. Undefined until they are known.
+   * Returns each ring's accepted `spec` and cluster labels, keyed by GossipRing name. Undefined while these settings
+   * are still unknown.
    */
   ringSettings(): ClusterSnapshot['specs'];
   /**
-   * The names of the GossipRings for rings that have fences now or had them in the past. Undefined until the names are
-   * known.
+   * Returns the GossipRing name of every ring that has fences or once had them. Undefined while the names are still
+   * unknown.
    */
   ringNames(): readonly string[] | undefined;
-  /** How each app's ring was named, according to the statuses of the GossipRings. */
+  /**
+   * Returns, for each app, the naming scheme that gave its ring a name. The data comes from the GossipRings' statuses.
+   */
   appRecords(): readonly AppRecord[];
 }
 
@@ -50,9 +53,12 @@ interface ClusterWatchOptions {
   readonly log: Pick<Log, 'info' | 'warn'>;
   /** The path of the pod file, which caches the pods across restarts. Undefined if there is none. */
   readonly file: string | undefined;
-  /** The pods' previous addresses, which are also stored in the pod file. */
+  /** The pods' previous addresses. They are cached on disk together with the pods. */
   readonly history: Pick<PodHistory, 'restore' | 'previous'>;
-  /** How each app's ring was named, which is also stored in the pod file. */
+  /**
+   * Records, for each app, the naming scheme that gave its ring a name. The records are cached on disk together with
+   * the pods.
+   */
   readonly appNamings: Pick<AppNamings, 'restore' | 'setFromGossipRings' | 'list' | 'needsDiscoveryWatch'>;
   /**
    * The Helm release of this gateway. This field and `gossipRings` are undefined unless the chart installed the
@@ -71,14 +77,14 @@ export interface ClusterWatch {
   snapshot(): ClusterSnapshot | undefined;
   /** Whether `snapshot` reflects the current state of the API server. */
   isCurrent(): boolean;
-  /** Must be called whenever the content of the options `gossipRings` or `appNamings` has changed. */
+  /** Call this whenever the data in `options.gossipRings` or `options.appNamings` has changed. */
   notifyChanged(): void;
-  /** The pods that the previous gateway stored in the pod file. */
+  /** The pods that the previous gateway cached on disk. */
   readonly previousPods: ClusterSnapshot['pods'];
   readonly watches: readonly [PodWatch, NamespaceWatch];
   start(): void;
   stop(): Promise<void>;
-  /** Deletes the pod file and stops writing it. Never rejects. */
+  /** Deletes the file that caches the pods, and stops writing it. Never rejects. */
   discardFile(): Promise<void>;
 }
 
@@ -113,15 +119,16 @@ export async function createClusterWatch(options: ClusterWatchOptions): Promise<
   // neither startup nor readiness depends on this watch.
   const services = createServiceWatch({ ...watchOptions, onProblem: createServiceProblemLogger(log) });
   /**
-   * Returns the Services. They come from the pod file until the API server has either listed the Services or denied
-   * access to them.
+   * Returns the Services. They come from the cache on disk until the API server has either listed the Services or
+   * denied access to them.
    */
   const knownServices = (): readonly Service[] =>
     isSyncedOrForbidden(services)
       ? services.objects().filter(({ ports }) => ports.length > 0)
       : (podFile?.atStart?.services ?? []);
-  // EndpointSlices reveal pods that gossip but that the gateway does not select. Startup does not wait for this watch.
-  // Until it has synced, the gateway recognises a pod of another ring only if it is a selected pod.
+  // Some pods gossip, but do not match the gateway's selector. The gateway finds them in EndpointSlices. Startup does
+  // not wait for this watch. Until the watch has synced, the gateway recognises another ring's pods only if they match
+  // the selector.
   const endpoints = createEndpointWatch({
     ...watchOptions,
     isGossipPort: (port) => isGossipPort(port, settings.ports),
@@ -134,9 +141,9 @@ export async function createClusterWatch(options: ClusterWatchOptions): Promise<
       onProblem: createProblemLogger(log, "watching other gateways' pods"),
     });
   /**
-   * A second pod watch, which ignores the configured selector. Pods that were discovered automatically before the
-   * selector was set keep their fences if their ring is above `observe`, so they must still be watched. It starts only
-   * when there are such pods.
+   * A second pod watch, which ignores the configured selector. The gateway may have discovered pods automatically
+   * before the selector was set. Those pods keep their fences if their ring is above `observe`, so the gateway must
+   * still watch them. This watch starts only if there are such pods.
    */
   let discoveredPods: PodWatch | undefined;
   const allPods = (): readonly Pod[] | undefined => {
@@ -210,7 +217,8 @@ export async function createClusterWatch(options: ClusterWatchOptions): Promise<
     options.onChange();
   };
   return {
-    // Once the API server has answered, never go back to the pod file: it was read at startup and lacks all newer pods.
+    // Once the API server has responded, never go back to the cache on disk. The cache was read at startup, and lacks
+    // all newer pods.
     snapshot: () => fromApiServer() ?? (hasSynced ? undefined : fromPodFile),
     isCurrent: () => pods.synced() && namespaces.synced() && pods.problem() === undefined,
     notifyChanged: onChange,
@@ -240,8 +248,8 @@ export async function createClusterWatch(options: ClusterWatchOptions): Promise<
 }
 
 /**
- * Reconstructs how each app's ring was named, for a pod file that an earlier Ringfence release wrote. That version
- * named every ring after the app's Helm release.
+ * Earlier versions of Ringfence did not cache the naming scheme of each app's ring. They named every ring after the
+ * app's Helm release, so this function returns that scheme for the app of each cached member pod.
  */
 function recordsFromEarlierRelease(pods: readonly Pod[]): readonly AppRecord[] {
   const ids = pods.filter(hasMemberLabel).flatMap((pod) => appIdOf(pod) ?? []);
@@ -263,7 +271,7 @@ function createServiceProblemLogger(log: Pick<Log, 'info' | 'warn'>): (why: stri
 
 /**
  * Whether the API server has either listed the objects or denied access to them. While the API server is merely
- * unreachable, the gateway uses the list from the pod file.
+ * unreachable, the gateway uses the list that is cached on disk.
  */
 function isSyncedOrForbidden(watch: Watch<unknown>): boolean {
   return watch.synced() || watch.isForbidden();

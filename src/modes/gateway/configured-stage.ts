@@ -60,9 +60,9 @@ interface PlannedPod {
 }
 
 /**
- * Whether a ring has been fenced from its very start. Two conditions must hold. First, this gateway saw the ring before
- * any of the ring's pods ran. Second, every running pod has a fence and is outside any service mesh, because a mesh may
- * intercept the gossip port.
+ * Whether every pod of a ring has had a fence since the ring first started. Two conditions must hold. First, this
+ * gateway saw the ring before any of the ring's pods ran. Second, every running pod has a fence and is outside any
+ * service mesh, because a mesh may intercept the gossip port.
  */
 export function isFencedFromStart(members: readonly PlannedPod[], wasFencedFromStart: boolean): boolean {
   return members.every(

@@ -1,15 +1,15 @@
 /**
- * Adjusts the settings of a ring that was discovered only through the table of known apps. No user asked to fence such
- * a ring: its fences may appear merely because the gateway was upgraded. So the ring starts at `observe` regardless of
- * the configured stage, and advances only when that is known to be safe. No I/O.
+ * Adjusts the settings of a ring that the gateway fences only because it recognises the app (known-apps.ts). No user
+ * asked to fence such a ring: its fences may appear merely because the gateway was upgraded. So the ring starts at
+ * `observe` regardless of the configured stage, and advances only when that is known to be safe. No I/O.
  */
 import { fenceFileOf, isPattern } from '../../inputs/config/gateway.ts';
 import type { GatewayFile, RingSettings } from '../../inputs/config/gateway-schema.ts';
 import { resolveFence } from '../../inputs/config/resolve.ts';
 
 /**
- * The settings that would apply to a discovered ring, although the user may have written them with only other rings in
- * mind.
+ * The settings that would apply to a ring that the gateway discovered by itself. The user may have intended them only
+ * for other rings.
  */
 interface SharedSettings {
   readonly gateway: GatewayFile;
@@ -19,10 +19,10 @@ interface SharedSettings {
 }
 
 /**
- * Returns the settings for a discovered ring, which must be able to start at `observe`. Some combinations of the label
- * modes (`wire`, `app.sends` and `app.takes`) rule that out, because they need the fence to add or strip the cluster
- * label. In that case, this drops the label modes from the gateway's settings, from wildcard entries of
- * `gateway.rings`, and from the annotations.
+ * Returns the settings for a ring that the gateway discovered by itself. Such a ring must be able to start at
+ * `observe`. That is impossible if `wire`, `app.sends` and `app.takes` together require the fence to add or strip the
+ * cluster label. In that case, this function removes those three settings from the gateway's settings, from wildcard
+ * entries of `gateway.rings`, and from the annotations.
  */
 export function settingsForDiscoveredRing(configured: SharedSettings): SharedSettings {
   const { gateway, entries, annotated } = configured;

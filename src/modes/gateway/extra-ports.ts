@@ -76,8 +76,8 @@ function namePrefix(port: number): string {
 }
 
 /**
- * Explains that a port is uncovered and how to fence it. The text has no final full stop. `annotated` holds the ports
- * that the `extra-ports` annotation already lists. `instructionFor` returns the instruction for setting that
+ * Explains that a gossip port has no fence, and how to add one. The text has no final full stop. `annotated` holds the
+ * ports that the `extra-ports` annotation already lists. `instructionFor` returns the instruction for setting that
  * annotation.
  */
 export function uncoveredPortAdvice(

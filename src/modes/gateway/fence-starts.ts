@@ -53,11 +53,12 @@ export function fenceStarts(planned: readonly FenceConfig[], facts: PodStartFact
 /**
  * Returns what the replaced fence has learned about the app's cluster label, for the new fence to start with.
  *
- * That includes `wire`: whether frames to peers carry a label at `accept`. A fence normally keeps `wire` even if its
- * app changes label, because members without a fence depend on it. But if the ring's label has changed, this resets
- * `wire` to match the app. The reset is safe, because a ring adopts its apps' label only if all members have a fence.
- * It is also necessary, because peers at `observe` pass frames on unchanged, so their apps must get the form that they
- * use now.
+ * The result includes `wire`, which says whether frames to peers carry a label at `accept`. Members without a fence
+ * depend on that behaviour, so a fence normally keeps `wire` even if its app changes label.
+ *
+ * If the ring's label has changed, this function resets `wire` to match the app. The reset is safe, because a ring
+ * adopts its apps' label only if all members have a fence. The reset is also necessary. Fences at `observe` pass frames
+ * on unchanged, so our frames must already be labelled or unlabelled as their apps now expect.
  */
 function inheritedLabel({ app: { learned }, config }: Fence, plan: FenceConfig): LearnedLabel | undefined {
   if (learned === undefined || sameBytes(config.label, plan.label)) return learned;

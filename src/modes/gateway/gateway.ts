@@ -68,8 +68,8 @@ export interface Gateway {
 }
 
 /**
- * A selected pod on any node. The API server may temporarily omit the pod's addresses, and a misconfiguration may make
- * its rings unknown. In both cases, this keeps the last known values.
+ * A selected pod on any node. The API server may temporarily omit the pod's addresses, and a misconfiguration may hide
+ * which rings the pod is in. In both cases, this object keeps the last known values.
  */
 export interface PlannedMember extends PodFacts {
   readonly plan: PodPlan;
@@ -96,9 +96,9 @@ export function createGateway(options: GatewayOptions): Gateway {
   const byApp = new LiveGroups<CachedMember>(appOfMember);
   const byRing = new LiveGroups<CachedMember>(({ rings = [] }) => rings.map(({ cluster }) => cluster));
   /**
-   * An app may join its ring through a ClusterIP. These are the pods to which such a join may be forwarded, by
-   * namespace. Siblings (pods of the same release without the member label) are excluded, because they might not listen
-   * on the gossip port.
+   * An app may join its ring through a ClusterIP. This holds the pods that may receive such a join, grouped by
+   * namespace. It excludes pods that lack the members' Kubernetes label and were selected only because they are in the
+   * same release as a member. Those pods might not listen on the gossip port.
    */
   const joinTargets = new LiveGroups<CachedMember>(({ pod, origin }) => (origin?.siblingOf ? [] : pod.namespace));
   let selected: readonly CachedMember[] = [];
@@ -123,14 +123,16 @@ export function createGateway(options: GatewayOptions): Gateway {
     },
   };
 
-  /** Plans the pods of all nodes, and passes the members of each ring on to the pod lists and the pod index. */
+  /**
+   * Decides which fences each pod needs, on all nodes. Then passes each ring's members to `podLists` and `podIndex`.
+   */
   const planAllPods = (snapshot: ClusterSnapshot) => {
     const { pods, annotations, otherGateways, ringNames } = snapshot;
     const specOf = createSpecLookup(snapshot);
     const specsOf = memoize(({ rings = [] }: PodPlan) => JSON.stringify(rings.map(({ cluster }) => specOf(cluster))));
     const specs = { specOf, specsOf, ringLimits: new RingLimits(byRing.all, ringNames) };
-    // Pod selection depends on which rings are above `observe`, and that may have changed since the last planning pass.
-    // So update the app records first.
+    // `appNamings` records which rings are above `observe`, and `selectPods` depends on that. A ring's stage may have
+    // changed since this function last ran, so update `appNamings` first.
     const before = advanced;
     advanced = advancedRings(all());
     if (!isDeepStrictEqual(before, advanced)) appNamings.update(byApp.all, advanced, options.settings());

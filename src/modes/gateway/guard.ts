@@ -44,23 +44,23 @@ export interface GuardEnv extends Omit<FenceEnv, 'network'> {
   /** Handles requests that other gateways send to the pod's address. */
   readonly report?: ProcessState['report'];
   /**
-   * Called as soon as a fence is running. The previous gateway's nftables rules may already be redirecting gossip to
-   * the fence, and the fence's stored stage may be out of date.
+   * Called as soon as a fence is running, so that the caller can update the fence's stage at once. The stored stage may
+   * be out of date, and the previous gateway's nftables rules may already be redirecting gossip to the fence.
    */
   onStarted?(fence: Fence): void;
   readonly log: Log;
   /**
-   * Set if the gateway removed the pod's nftables rules because they blocked gossip. At `observe`, the guard then tests
-   * the rules before it installs them again.
+   * Set if the gateway removed the pod's nftables rules because they blocked gossip. At `observe`, `guardPod` then
+   * tests the rules before it installs them again.
    */
   readonly needsRuleTest?: boolean;
   /**
-   * Set if the kernel rejected the pod's nftables rules on the last attempt. The guard then logs the startup of the
-   * fences only once the kernel accepts the rules, so that failed retries do not repeat those log lines.
+   * Set if the kernel rejected the pod's nftables rules on the last attempt. `guardPod` then delays the fences' startup
+   * log lines until the kernel accepts the rules. Otherwise every failed retry would repeat those lines.
    */
   readonly wasRefusedByKernel?: boolean;
   /**
-   * The address families in which to test the nftables rules while the fences have not seen any gossip yet. Defaults to
+   * The address families in which to test the nftables rules if the fences have not seen any gossip yet. Defaults to
    * both IPv4 and IPv6.
    */
   readonly families?: readonly Family[];
@@ -69,22 +69,25 @@ export interface GuardEnv extends Omit<FenceEnv, 'network'> {
 export interface Guard {
   readonly fences: readonly Fence[];
   /**
-   * Set to the pod's gossip ports if another program, such as a service mesh, intercepts one of them. In that case the
-   * guard has no fences, and only watches for the interception to end.
+   * The pod's gossip ports. Set only if another program, such as a service mesh, intercepts one of them. The gateway
+   * then runs no fences for the pod, and only watches for the interception to end.
    */
   readonly interceptedPorts?: readonly number[] | undefined;
   /**
-   * Whether another program has started or stopped intercepting a gossip port since the guard was created. If so, the
-   * pod needs a new guard.
+   * Whether another program has started or stopped intercepting a gossip port since `guardPod` created this object. If
+   * so, the gateway must replace the object by calling `guardPod` again.
    */
   isOutdated(): boolean;
   /**
-   * Reinstalls the nftables rules if they no longer provide the kernel fallback. This can happen during an upgrade,
-   * when a gateway of an earlier Ringfence release replaces the rules with its own. Does nothing while a previous call
-   * is running. Rejects with a StartError.
+   * Reinstalls the nftables rules if they lack the kernel fallback, which handles gossip while a fence is down. This
+   * can happen during an upgrade, when a gateway of an earlier Ringfence release replaces the rules with its own. Does
+   * nothing while a previous call is running. Rejects with a StartError.
    */
   reinstallRules(): Promise<void>;
-  /** Returns an error if the rules block gossip at `observe`, in which case they must be removed. */
+  /**
+   * Returns an error if the nftables rules block gossip while the fences are at `observe`. The caller must then remove
+   * the rules.
+   */
   blockingError(): StartError | undefined;
   /** Stops the fences and releases the namespace, but leaves the rules in place. */
   stop(): Promise<void>;
@@ -93,15 +96,17 @@ export interface Guard {
 }
 
 /**
- * Starts the pod's fences and installs the pod's nftables rules. The returned guard closes `kernel` when the guard
- * stops. If the pod cannot be fenced, this function closes everything that it has opened, and rejects with the reason.
+ * Starts the pod's fences and installs the pod's nftables rules. `kernel` gives access to the pod's network namespace,
+ * and is closed when the returned Guard stops. If the pod cannot be fenced, this function closes everything that it has
+ * opened, and rejects with the reason.
  */
 export async function guardPod(kernel: PodKernel, configs: readonly FenceConfig[], env: GuardEnv): Promise<Guard> {
   const { families = [4, 6] } = env;
   const fences: Fence[] = [];
   const ports = configs.map((config) => portsOf(config).port);
   const portWatch = kernel.watchPorts(ports);
-  // Rules left by the pod's previous guard may already have detected that another program intercepts the port.
+  // The pod may still have nftables rules from an earlier call of `guardPod`. Those rules may already have detected
+  // that another program intercepts the port.
   const isIntercepted = portWatch.isTaken() === true;
   let probeAtMs = 0;
   let peerApi: AdminServer | undefined;
@@ -169,8 +174,8 @@ export async function guardPod(kernel: PodKernel, configs: readonly FenceConfig[
     fences,
     interceptedPorts: isIntercepted ? ports : undefined,
     isOutdated() {
-      // The check for an intercepted port normally runs only every PROBE_EVERY_MS. But run it immediately if the
-      // self-test of the nftables rules has failed, because an interception may be the cause.
+      // Normally, check for an intercepted port only every PROBE_EVERY_MS. If the self-test of the nftables rules has
+      // failed, an interception may be the cause, so check immediately.
       if (env.clock.now() < probeAtMs && watch?.whyBroken() === undefined) return false;
       probeAtMs = env.clock.now() + PROBE_EVERY_MS;
       return (portWatch.isTaken() === true) !== isIntercepted;
@@ -183,7 +188,7 @@ export async function guardPod(kernel: PodKernel, configs: readonly FenceConfig[
     stop,
     async removeRulesAndStop() {
       await awaitRuleChanges();
-      // The caller discards this guard, so the namespace must be released even if the removal fails.
+      // The caller never uses this object again, so release the network namespace even if removing the rules fails.
       await kernel.removeRules(OWNER).finally(stop);
     },
   };
@@ -199,23 +204,24 @@ async function testRules(
   families: readonly Family[],
   portWatch: PortInterceptionWatch,
 ): Promise<void> {
-  // The test keeps broken rules from blocking gossip. Skip it if the ring is at `label` or higher, because a pod
-  // without a fence is cut off there anyway.
+  // The rules are tested so that broken rules never block gossip. At `label` or higher, a pod without a fence is cut
+  // off anyway, so skip the test.
   if (await hasRingReached('label', fences)) return;
-  // All gateways use the same nftables table. The test would replace a second gateway's rules, and that gateway would
-  // not notice.
+  // All gateways use the same nftables table. If a second gateway fences this pod, the test rules would replace its
+  // rules, and it would not notice.
   if (await hasSecondGateway(fences))
     throw new StartError('other_fence', 'is handled by another gateway, which has the same ports open');
   await kernel.installRules({ ...rulesFor(fences), isTrial: true });
   const why = await testFenceRules(fences, families).catch(
     (error: Error) => `the rules cannot be retested now: ${error.message}`,
   );
-  // If another program intercepts the port, the full rules leave its traffic alone, and the guard reports the
-  // interception.
+  // If another program intercepts the port, the real rules can be installed despite a failed test. They do not touch
+  // that program's traffic, and the gateway reports the interception.
   if (why === undefined || portWatch.isTaken()) return;
   await kernel.removeRules(OWNER);
-  // The test failed, so its nftables table was removed. A second gateway may have started during the test and put its
-  // own rules in that table. In that case, do not throw, so that the caller installs the full rules to replace them.
+  // The test failed, so the nftables table has just been removed. If a second gateway started during the test, its
+  // rules were in that table too. In that case, return normally, so that the caller installs the real rules in their
+  // place.
   if (!(await hasSecondGateway(fences))) throw blockedError(why);
 }
 
@@ -241,18 +247,19 @@ function warnOnce(log: Log, text: string): void {
 }
 
 /**
- * Removes a gateway's rules from the pod and closes `kernel`. Resolves with whether there were any rules. Rejects with
- * a StartError.
+ * Removes a gateway's nftables rules from the pod, and releases the pod's network namespace. Resolves to true if there
+ * were any rules. Rejects with a StartError.
  */
 export async function removeGatewayRules(kernel: PodKernel): Promise<boolean> {
   try {
-    // A sidecar's init container may be installing its own rules right now, so change nothing unless the table exists.
+    // A sidecar's init container may be halfway through installing its own rules. So change nothing unless Ringfence's
+    // nftables table exists.
     const { changes } = await kernel.removeRules(OWNER, { needsTable: true });
     return changes.length > 0;
   } catch (error) {
-    // Two cases are not errors. The rules may belong to a sidecar. Or this may be the node's own network namespace,
-    // which Docker keeps in the same directory as the pods' namespaces. Gateways never install rules in the node's
-    // namespace.
+    // A gateway has nothing to remove if the rules belong to a sidecar, or if this is the node's own network namespace,
+    // where gateways never install rules. The node's namespace can turn up here because Docker keeps it in the same
+    // directory as the pods' namespaces.
     if (error instanceof StartError && ['other_fence', 'host_network'].includes(error.code)) return false;
     throw error;
   } finally {

@@ -28,8 +28,8 @@ export interface KnownApp extends Pick<GatewayFile, 'ports' | 'cluster'> {
    */
   readonly selector: string;
   /**
-   * Set if the app usually runs without gossip, and neither its pod spec nor an HTTP status page shows whether it
-   * gossips.
+   * Set if the app usually runs without gossip, and Ringfence cannot tell whether a given pod gossips. Neither the pod
+   * spec nor an HTTP status page shows that.
    */
   readonly mayNotGossip?: true;
   /**
@@ -37,13 +37,14 @@ export interface KnownApp extends Pick<GatewayFile, 'ports' | 'cluster'> {
    * that the gateway can report them as idle (running, but not gossiping).
    */
   readonly hasIdlePods?: true;
-  /** The revision of the table that added the row. Unset for revision 1. */
+  /** The revision of KNOWN_APPS in which this row was added. Unset for revision 1. */
   readonly since?: number;
 }
 
 /**
  * The template for a known app's ring name. It includes the app's name, so that two known apps in one Helm release get
- * separate rings. That also keeps them out of the ring of any pods in the same release that have MEMBER_LABEL.
+ * separate rings. For the same reason, a known app does not share a ring with pods of its release that have
+ * MEMBER_LABEL.
  */
 export const APP_RING_TEMPLATE = `{${APP_NAME_LABEL}}.{${RELEASE_LABEL}}.{namespace}`;
 
@@ -110,8 +111,8 @@ export const KNOWN_APPS: readonly KnownApp[] = [
     cluster: 'loki.gossip-ring.{namespace}',
     hasIdlePods: true,
   },
-  // Tempo deployed with jsonnet, which lists no gossip port. Tempo's operator and Bitnami's chart also set
-  // `tempo-gossip-member`. Their pods do not match this row, because they have a release label.
+  // Tempo deployed with jsonnet. Its pod specs list no gossip port. Tempo's operator and Bitnami's chart also set
+  // `tempo-gossip-member`, but their pods have a release label and so do not match this row.
   {
     selector: `tempo-gossip-member=true,!${RELEASE_LABEL}`,
     ports: [7946],
@@ -119,8 +120,8 @@ export const KNOWN_APPS: readonly KnownApp[] = [
     hasIdlePods: true,
     since: 2,
   },
-  // Bitnami's charts. They are matched by port, because Mimir's query-frontend lists the port but lacks the chart's
-  // gossip label.
+  // Bitnami's charts. These rows find members by their gossip port instead of by the chart's gossip label, because
+  // Mimir's query-frontend lists the port but lacks that label.
   ...['grafana-loki', 'grafana-mimir', 'grafana-tempo'].map(
     (name): KnownApp => ({
       name,
@@ -145,8 +146,8 @@ export const KNOWN_APPS: readonly KnownApp[] = [
 export const TABLE_REVISION = Math.max(...KNOWN_APPS.map(({ since = 1 }) => since));
 
 /**
- * Returns app names (values of APP_NAME_LABEL): the names in `rows`, plus the names of the apps that get MEMBER_LABEL
- * from their charts.
+ * Returns the app names in `rows`, plus Cortex, Loki and Mimir, whose charts set MEMBER_LABEL. The names are values of
+ * APP_NAME_LABEL.
  */
 export function appNamesOf(rows: readonly KnownApp[]): readonly string[] {
   return [...new Set(['cortex', 'loki', 'mimir', ...rows.flatMap(({ name }) => name ?? [])])].sort();
@@ -180,8 +181,8 @@ export function releaseAppKeyOf({ namespace, labels }: Pick<Pod, 'namespace' | '
 }
 
 /**
- * Returns a key that is the same for all pods of one deployed app. It is `releaseAppKeyOf` if the pod has a Helm
- * release label, and otherwise the ring name from KNOWN_APPS. Undefined if neither applies.
+ * Returns a key that is the same for all pods of one deployed app. If the pod has a Helm release label, the key comes
+ * from `releaseAppKeyOf`. Otherwise the key is the ring name from KNOWN_APPS, or undefined if there is none.
  */
 export const appIdOf = memoize((pod: Pod): string | undefined => {
   const installation = releaseAppKeyOf(pod);

@@ -22,13 +22,13 @@ export async function applyLiveSettings(
   for (const { fence, to } of changes) {
     const from = fence.config;
     const { machine } = fence.adoption;
-    // Skip the safety checks when the stage configured for this particular fence is lowered. Lowering it is how users
-    // turn off filtering when gossip is blocked.
+    // If the stage that is configured for this individual fence has been lowered, apply it without safety checks. Users
+    // lower that stage to turn off filtering when gossip is blocked.
     const [before, stage] = [from, to].map((config) => config.stage ?? config.ownStage);
     if (stage === undefined || stage === before || STAGE_INDEX[stage] >= STAGE_INDEX[machine.stage()]) continue;
-    // Of a configured stage and a manual stage change, the more recent one wins. So tell the fence about the new
-    // configured stage right away. Otherwise, a manual change that arrives in the meantime would wrongly count as the
-    // older of the two.
+    // When a configured stage conflicts with a manual stage change, the more recent one wins. So tell the fence about
+    // the new configured stage right away. Otherwise, a manual change that arrives in the meantime would wrongly count
+    // as the older of the two.
     await fence.reconfigure(to, { onlyCheck: true });
     await machine.request({
       stage: nearestPossible(stage, from),

@@ -3,9 +3,11 @@
  * expensive. Instead, the API server filters the pods by their Kubernetes labels.
  *
  * If no selector is configured, there is one watch for MEMBER_SELECTORS and one for each entry of KNOWN_APP_SELECTORS.
- * Up to two more watches cover the siblings of apps that are not known apps. A sibling is a pod of a member's Helm
- * release that lacks the member label. If `gateway.selector` is configured, there is one watch for each of its entries
- * instead. All watches are repeated for each entry of `gateway.namespaces`.
+ * A pod may be in the same Helm release as a member but lack the member label. Up to two more watches find these
+ * sibling pods where KNOWN_APP_SELECTORS does not.
+ *
+ * If `gateway.selector` is configured, there is only one watch for each of its entries. In both cases, the watches are
+ * repeated for each entry of `gateway.namespaces`.
  */
 import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
 import type { KubernetesApi } from '../../inputs/kubernetes/api.ts';
@@ -35,8 +37,8 @@ const byReleases = (releases: readonly string[]) =>
   `${RELEASE_LABEL} in (${releases}),!${APP_NAME_LABEL},${WITHOUT_MEMBER_LABEL}`;
 
 /**
- * The selectors for the pods of the apps in KNOWN_APPS. Apps with a name are selected by that name, so this also finds
- * their siblings (pods of a member's Helm release that lack the member label).
+ * The selectors for the pods of the apps in KNOWN_APPS. If an entry has a `name`, its pods are selected by
+ * `app.kubernetes.io/name`. That also finds the pods of a member's Helm release that lack the member label.
  */
 const KNOWN_APP_SELECTORS = [
   byNames(KNOWN_NAMES),
@@ -50,9 +52,9 @@ const KNOWN_APP_SELECTORS = [
 export const SIBLING_VALUES_MAX = 200;
 
 /**
- * The Kubernetes label values by which to watch siblings, which are pods of a member's Helm release that lack the
- * member label. `names` holds the members' app names, except those that KNOWN_APP_SELECTORS already covers. `releases`
- * holds the Helm releases of members that have no app name.
+ * The Kubernetes label values that select sibling pods. A sibling is in the same Helm release as a member, but lacks
+ * the member label. `names` holds the members' app names, except those that KNOWN_APP_SELECTORS already covers.
+ * `releases` holds the Helm releases of members that have no app name.
  */
 interface SiblingValues {
   readonly names: readonly string[];
@@ -62,8 +64,9 @@ interface SiblingValues {
 const NO_VALUES: SiblingValues = { names: [], releases: [] };
 
 /**
- * Collects the app names and Helm releases of the members among `pods`. The values that are already `watched` come
- * first, so that new apps cannot displace them once SIBLING_VALUES_MAX is reached.
+ * Collects the app names and Helm releases of the members among `pods`, from their Kubernetes labels. Each list is
+ * limited to SIBLING_VALUES_MAX entries. The entries that are already in `watched` come first, so that new apps cannot
+ * displace them.
  */
 function siblingValues(pods: readonly Pod[], watched = NO_VALUES): SiblingValues {
   const names = new Set<string>();

@@ -17,7 +17,10 @@ export interface Membership {
    * apps set a different label.
    */
   readonly isWritten?: boolean;
-  /** Set for a ring that the annotation `extra-ports` adds (extra-ports.ts). */
+  /**
+   * Set if this ring uses an additional gossip port that the user listed in the annotation `extra-ports`
+   * (extra-ports.ts).
+   */
   readonly isExtra?: true;
   /** The entries of `gateway.rings` that apply to the ring. */
   readonly entries: GatewayFile['rings'];
@@ -32,8 +35,8 @@ export interface Failure {
 }
 
 /**
- * Returns the pod's rings, or the reason why they cannot be determined. The reason may advise the user to change the
- * setting for the ports or for the ring name. `settings` says what to call those two settings in that advice.
+ * Returns the pod's rings, or the reason why they cannot be determined. The reason may advise the user to change a
+ * setting. `settings` holds the setting names to use in that advice, such as `gateway.ports`.
  */
 export function findMemberships(
   pod: Pod,

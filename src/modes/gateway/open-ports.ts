@@ -26,8 +26,8 @@ interface PortCheck {
   readonly atMs: number;
   readonly plan: PodPlan;
   /**
-   * The ports that were seen open. A port stays in this set while the app restarts, so that the finding about the
-   * unfenced port does not flap.
+   * The ports on which the pod has been found listening. A port stays in this set while the app restarts, so that the
+   * finding about an unfenced port does not flap.
    */
   readonly open: ReadonlySet<number>;
   readonly unfenced: readonly UnfencedPort[];

@@ -7,10 +7,16 @@ import { createPodWatch, type PodWatch } from '../../inputs/kubernetes/pod-watch
 import { listAll, type WatchOptions } from '../../inputs/kubernetes/watch.ts';
 import { APP_NAME_LABEL, RELEASE_LABEL, TABLE_REVISION } from './known-apps.ts';
 
-/** The Helm chart puts this Kubernetes label on a gateway's pod if that gateway has the table of known apps. */
+/**
+ * The Helm chart puts this Kubernetes label on a gateway's pod if that gateway can detect apps automatically
+ * (known-apps.ts).
+ */
 const FINDS_MEMBERS_LABEL = 'ringfence.dev/finds-members';
 
-/** The Kubernetes label that holds a gateway's TABLE_REVISION. Gateways with revision 1 do not have this label. */
+/**
+ * The Kubernetes label that says which revision of KNOWN_APPS a gateway has. Gateways with revision 1 do not have this
+ * label.
+ */
 export const REVISION_LABEL = 'ringfence.dev/known-apps';
 
 /**
@@ -38,13 +44,13 @@ export interface OtherGateways {
   /** A gateway of another installation. Its selector is unknown here, so it may be fencing any pod. */
   readonly ofOtherInstallation?: string | undefined;
   /**
-   * A gateway that lacks the table of known apps. If there is one, an upgrade or a rollback is in progress. The API
-   * server lists such a gateway's pod a few seconds before the gateway fences anything.
+   * A gateway that is too old to detect apps automatically (known-apps.ts). If there is one, an upgrade or a rollback
+   * is in progress. The API server lists such a gateway's pod a few seconds before the gateway fences anything.
    */
   readonly ofEarlierRelease?: string | undefined;
   /**
-   * A gateway of an earlier Ringfence release. It may have the table of known apps, but it lacks the latest rows and
-   * does not support the annotation `extra-ports`.
+   * A gateway of an earlier Ringfence release. It either has no table of known apps (KNOWN_APPS) or lacks the newest
+   * entries in that table. It also does not support the annotation `extra-ports`.
    */
   readonly ofEarlierRevision?: string | undefined;
 }
@@ -61,8 +67,8 @@ export function watchOtherGateways(
   options: WatchOptions,
 ): OtherGatewaysWatch {
   /**
-   * The watches to which the API server has denied access. A denial counts as an answer, even if later requests fail
-   * for another reason.
+   * The watches to which the API server has denied access. `known` does not wait for these watches to sync, even if
+   * their later requests fail for another reason.
    */
   const forbidden = new Set<PodWatch>();
   const open = (selector: string, namespaces: readonly string[]) => {
@@ -80,9 +86,9 @@ export function watchOtherGateways(
     return watch;
   };
   const others = open(`${RELEASE_LABEL},${RELEASE_LABEL}!=${release}`, []);
-  // Watches this installation's gateways whose table of known apps has a different revision. Finding an older one makes
-  // this gateway remove some fences. Any pod can carry a gateway's Kubernetes labels, so only pods in the gateways' own
-  // namespace are trusted.
+  // Watch the gateways of this installation that have another revision of KNOWN_APPS. While an older gateway runs, this
+  // gateway removes the fences of the apps that the older one cannot detect. Any pod can carry a gateway's Kubernetes
+  // labels, so trust only pods in the gateways' own namespace.
   const earlier = open(`${RELEASE_LABEL}=${release},${REVISION_LABEL}!=${TABLE_REVISION}`, [namespace]);
   const watches = [others, earlier];
   return {
@@ -109,7 +115,7 @@ export function watchOtherGateways(
 }
 
 /**
- * The watch also lists gateways with a later revision of the table of known apps. Ignore them, because the newer
+ * The watch also lists gateways that have a later revision of KNOWN_APPS. Ignore those gateways, because the newer
  * gateway must adapt to the older one.
  */
 function hasEarlierRevision({ labels }: Pod): boolean {

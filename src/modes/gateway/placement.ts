@@ -6,11 +6,11 @@ import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import type { NetworkNamespaces } from './node/network-namespaces.ts';
 import type { NodeAddresses } from './node/node-addresses.ts';
 
-/** The network namespace in which the gateway opened a pod's guard (the pod's fences and nftables rules). */
+/** The network namespace in which the gateway set up a pod's fences and nftables rules. */
 export interface Placement {
-  /** The path of the network namespace. */
+  /** The path of the file that refers to the network namespace. */
   readonly file: string;
-  /** The pod's addresses when the guard was opened, serialised for comparison. */
+  /** The addresses that the pod had when the gateway set up its fences, joined into one string for comparison. */
   readonly addresses: string;
 }
 

@@ -18,8 +18,8 @@ const VERSION = 1;
 /** How long changes are batched before they are written. A rollout changes hundreds of pods within minutes. */
 const WRITE_DELAY_MS = 10_000;
 /**
- * How often the pod file is rewritten even if nothing has changed. Otherwise, the file would exceed AGE_MAX_MS in a
- * quiet cluster.
+ * How often the pod file is rewritten even if nothing has changed. Without this, the file in a quiet cluster would
+ * become older than AGE_MAX_MS and could not be used.
  */
 const REWRITE_INTERVAL_MS = 60 * 60 * 1_000;
 /** The maximum age of a usable pod file. In an older file, too many addresses have since been reused by other pods. */
@@ -46,8 +46,8 @@ export interface ClusterSnapshot {
    */
   readonly ringNames?: readonly string[];
   /**
-   * The previous addresses of pods. Gossip may still refer to these addresses. This field is set only in the pod file,
-   * and earlier Ringfence releases do not write it.
+   * The previous addresses of pods, which gossip may still mention. This field is set only in the copy of the snapshot
+   * that is stored on disk. Earlier Ringfence releases do not write it.
    */
   readonly previous?: readonly PodAddresses[];
   /**
@@ -55,7 +55,10 @@ export interface ClusterSnapshot {
    * releases do not write it.
    */
   readonly kept?: readonly AppRecord[];
-  /** Undefined if the gateway was not installed by the Helm chart. */
+  /**
+   * Gateways of other installations or of earlier Ringfence releases. Undefined if the Helm chart did not install this
+   * gateway.
+   */
   readonly otherGateways?: OtherGateways;
 }
 
@@ -75,8 +78,9 @@ interface PodFileOptions {
   /** Returns the state to store, or undefined if it is not known yet. */
   snapshot(): ClusterSnapshot | undefined;
   /**
-   * Whether a gateway of an earlier Ringfence release would also watch the pod. Other pods are stored as opted out, so
-   * that such a gateway does not fence them if it reads the file after a rollback.
+   * Whether a gateway of an earlier Ringfence release would also watch the pod. If not, the pod is stored with the
+   * annotation that turns its fence off. After a rollback, the earlier gateway then does not fence that pod when it
+   * reads the file.
    */
   isSelected(pod: Pod): boolean;
   /**
@@ -96,8 +100,8 @@ export async function openPodFile(options: PodFileOptions): Promise<PodFile> {
     if (cluster === undefined || isDiscarded) return;
     const annotations = Object.fromEntries(cluster.annotations);
     const pods = cluster.pods.map((pod) => (options.isSelected(pod) ? pod : markOptedOut(pod)));
-    // Do not store the keys `needsListing` and `installation`. An earlier Ringfence release rejects a spec that has
-    // these keys, and they only apply while the API server is reachable.
+    // Leave out the keys `needsListing` and `installation`, because an earlier Ringfence release rejects a spec that
+    // has them. Nothing is lost: they matter only while the API server is reachable.
     const stored = (spec: unknown) => ({ ...fieldsOf(spec), needsListing: undefined, installation: undefined });
     const specs =
       cluster.specs && Object.fromEntries(Object.entries(cluster.specs).map(([name, spec]) => [name, stored(spec)]));
@@ -166,9 +170,10 @@ async function load({ file, clock, onProblem }: PodFileOptions): Promise<Cluster
 type StoredPod = Pod & { readonly ownAnnotations?: Pod['annotations'] };
 
 /**
- * Marks a pod that an earlier Ringfence release would not select as opted out. If Ringfence is rolled back while the
- * API server is unreachable, the earlier release fences every pod in the pod file that has not opted out. Omitting the
- * pod would not work, because the earlier release removes leftover nftables rules only from pods in the file.
+ * Adds the annotation that turns a pod's fence off. This is for pods that an earlier Ringfence release would not
+ * select. If Ringfence is rolled back while the API server is unreachable, that release fences every pod in the file
+ * that lacks the annotation. The pod must still be in the file, because that release removes leftover nftables rules
+ * only from pods that the file lists.
  */
 function markOptedOut(pod: Pod): StoredPod {
   return { ...pod, annotations: { ...pod.annotations, fence: 'off' }, ownAnnotations: pod.annotations };

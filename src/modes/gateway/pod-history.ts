@@ -1,6 +1,6 @@
 /**
- * Keeps the pod directory in sync with the selected pods and EndpointSlices from the API server, and records the
- * previous addresses of pods. No I/O.
+ * Keeps the gateway's table of pods (PodDirectory) in sync with the selected pods and the EndpointSlices from the API
+ * server. Also records the previous addresses of each pod. No I/O.
  */
 
 import { isDeepStrictEqual } from 'node:util';
@@ -20,15 +20,16 @@ export interface SelectedPod {
 export interface PodHistory {
   readonly directory: PodDirectory;
   /**
-   * Restores the pods' previous addresses from the pod file (the gateway's cache on disk). Call this twice before
-   * `update`: first with the stored result of `previous`, then with the stored list of pods.
+   * Restores the pods' previous addresses from the gateway's cache on disk. The cache holds two lists, and each needs
+   * its own call before the first `update`. First pass the list that `previous` returned, and then pass the list of
+   * pods.
    */
   restore(pods: readonly PodAddresses[]): void;
   /** Returns the previous addresses of each pod, which are the addresses that the pod lost most recently. */
   previous(): readonly PodAddresses[];
   /**
-   * Applies `selected`, the changes to the selected pods, and `slices`, the full list of EndpointSlices. If the
-   * previous call passed the same slice object, that slice counts as unchanged.
+   * Updates the directory. `selected` holds only the changes to the selected pods, whereas `slices` holds all
+   * EndpointSlices. A slice counts as unchanged if the previous call passed the same object.
    */
   update(selected: Changes<SelectedPod>, slices: readonly EndpointSlice[]): void;
 }
@@ -126,7 +127,10 @@ function updatedPod(
   };
 }
 
-/** Returns the pod's current and previous addresses. A pod that is listed without an address keeps its last ones. */
+/**
+ * Returns the pod's current and previous addresses. If the API server reports no address for the pod, the last known
+ * addresses stay current.
+ */
 function updatedAddresses(
   last: DirectoryPod | undefined,
   reported: readonly string[],
@@ -138,7 +142,8 @@ function updatedAddresses(
   const current = reported.length > 0 ? reported : knownAddresses(false);
   const left = knownAddresses(false).filter((address) => !current.includes(address));
   // A dual-stack pod's IPv4 and IPv6 addresses are in separate EndpointSlices, which change one after the other. So
-  // only an address of the same family replaces a previous address.
+  // keep the previous addresses of each family separately. For example, losing an IPv4 address does not erase the
+  // previous IPv6 address.
   const olderAddresses = knownAddresses(true).filter((old) => !left.some((address) => isIPv6(address) === isIPv6(old)));
   const listed = last?.listing === 'unlisted' ? [] : known;
   return [...new Set([...current, ...left, ...olderAddresses])].map((address) => ({

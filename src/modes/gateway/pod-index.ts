@@ -27,8 +27,8 @@ interface IndexedPod {
 
 export interface PodIndex {
   /**
-   * Applies `changes`, the changes to the selected pods, and `slices`, the full list of EndpointSlices for Services
-   * with a gossip port.
+   * Updates the index. `changes` describes how the selected pods have changed. `slices` lists all EndpointSlices of the
+   * Services that have a gossip port.
    */
   update(changes: Changes<IndexedPod>, slices?: readonly EndpointSlice[]): void;
   /** Describes a peer, for example "10.0.0.3 is default/loki-0 of the ring loki.default". The text is escaped. */
@@ -85,7 +85,7 @@ export function createPodIndex(log: Pick<Log, 'warn'>, clock: Clock): PodIndex {
         name: escapeText(only.pod.name),
         namespace: only.pod.namespace,
         rings: (only.rings ?? []).map(ringIdOf),
-        // A misconfigured pod keeps its existing fence, so it does not count as skipped.
+        // A misconfigured pod keeps its existing fence. So do not report that the gateway has skipped this pod.
         ...(only.plan?.skipped?.isMisconfigured === false && {
           whySkipped: escapeText(only.plan.skipped.why, REASON_MAX_BYTES),
         }),

@@ -65,14 +65,14 @@ export interface PodReconcilerOptions {
 
 /** The state that all PodReconcilers of one node share. */
 export interface SharedNodeState {
-  /** The number of pods whose guards are currently being opened or replaced. */
+  /** The number of pods whose fences and nftables rules are currently being set up or replaced. */
   opening: number;
   isStopped: boolean;
   isRetired: boolean;
   listedPod(uid: string): Pod | undefined;
   /**
-   * Whether the network namespace at `file` is in use. It is in use while a pod's guard uses it, and while the gateway
-   * is removing leftover rules from it.
+   * Whether the network namespace at `file` is in use. It is in use while it holds a pod's fences, including while they
+   * open or close. It is also in use while the gateway is removing leftover rules from it.
    */
   isInUse(file: string): boolean;
   /** Whether this gateway saw the ring before any of the ring's pods was running. */
@@ -82,7 +82,9 @@ export interface SharedNodeState {
 
 export interface GuardStartContext {
   readonly podUid: string;
-  /** Whether the pod was already running, in which case its app may already be gossiping. */
+  /**
+   * Whether the pod was already running when the gateway began to fence it. If so, its app may already be gossiping.
+   */
   readonly foundRunning: boolean;
   /**
    * Whether new nftables rules must be tested before they are installed. A test is needed if the previous rules blocked
@@ -95,7 +97,7 @@ export interface GuardStartContext {
   readonly wasRefusedByKernel: boolean;
   /** The address families in which the app is assumed to gossip. */
   readonly families: readonly Family[];
-  /** The facts that determine the initial stage of each fence, keyed by ring name. */
+  /** For each ring name, the information from which that ring's fence chooses its initial stage. */
   readonly starts: ReadonlyMap<string, FenceStart>;
 }
 
@@ -127,8 +129,8 @@ interface DesiredState {
   readonly pod: Pod;
   readonly plan: PodPlan;
   /**
-   * Whether the pod is a sibling (a pod of the same release without the member label) that does not listen on a gossip
-   * port. The status omits such pods.
+   * Whether the pod was selected only because it is in the same Helm release as some members, and does not listen on a
+   * gossip port. Such a pod is not a member, so the status omits it.
    */
   readonly isNonMemberSibling: boolean;
   /** The path of the pod's network namespace. Undefined until one is found. */
@@ -146,15 +148,15 @@ export class PodReconciler {
   #ports: AppPorts | undefined;
   #guard: (Guard & Placement & { readonly fixedSettings: string }) | undefined;
   /**
-   * The namespace in which this pod's guard is opening, running or closing. No other pod's guard may open there in the
-   * meantime.
+   * The network namespace in which this pod's fences are opening, running or closing. No other pod's fences may open
+   * there in the meantime.
    */
   #netnsInUse: string | undefined;
   /** When to verify once more that the namespace belongs to this pod. */
   #recheckPlacementMs = Number.POSITIVE_INFINITY;
   /** The settings that are currently applied, serialised like `DesiredState.settings`. */
   #settings = '';
-  /** The settings that the fences have refused, with the reason and the time of the next retry. */
+  /** New settings that could not be applied to the running fences, with the reason and the time of the next retry. */
   #refused: { readonly settings: string; readonly why: string; readonly retryAtMs: number } | undefined;
   /**
    * The pod's fences that were closed most recently. They help determine the initial stage of the fences that replace
@@ -171,16 +173,16 @@ export class PodReconciler {
   /** What the kernel lacks, if that is the cause of `#problem`. */
   #kernelProblem: string | undefined;
   /**
-   * Set if the last rules blocked gossip, or the port was intercepted. New rules are then tested before they are
-   * installed.
+   * Whether new nftables rules must be tested before they are installed. Set if the previous rules blocked gossip, or
+   * if another program intercepted a gossip port.
    */
   #needsRuleTest = false;
-  /** Whether the last guard had no fences because another program intercepted a gossip port. */
+  /** Whether the pod got no fences last time because another program intercepted a gossip port. */
   #wasPortIntercepted = false;
   /**
-   * The address families in which the app was gossiping when the gateway removed the pod's nftables rules for blocking
-   * gossip. New rules are tested in these families, because no gossip reaches the fences during the test, so they
-   * cannot detect the families themselves.
+   * If the pod's nftables rules block gossip, the gateway removes them, and records here which address families the app
+   * was using. It then tests new rules in these families. The fences cannot detect the families themselves, because no
+   * gossip reaches them during the test.
    */
   #families: readonly Family[] = [];
   readonly #backoff = new Backoff(2 * TICK_MS, RETRY_MAX_MS);
@@ -272,8 +274,8 @@ export class PodReconciler {
   }
 
   /**
-   * Closes the guard. Set `keepsRules` to leave the nftables rules in place. Do that if a new fence will replace the
-   * rules, or if the network namespace is about to be deleted.
+   * Closes the pod's fences, and removes its nftables rules unless `keepsRules` is set. Keep the rules if a new fence
+   * will replace them, or if the network namespace is about to be deleted.
    */
   async close(keepsRules: boolean): Promise<void> {
     const guard = this.#guard;
@@ -326,9 +328,9 @@ export class PodReconciler {
       if (await hasStaleAddress(desired.pod, addresses, this.#node.listedPod)) await this.close(false);
       return true;
     }
-    // If another program has started or stopped intercepting a gossip port, the pod's guard must be replaced. Close it
-    // only when OPEN_CONCURRENCY allows a new one to open, so that the pod is not left with nftables rules but no
-    // fences.
+    // If another program has started or stopped intercepting a gossip port, the pod's fences and nftables rules must be
+    // set up again. Close the old fences only when OPEN_CONCURRENCY allows new ones to open, so that the pod is not
+    // left with rules but no fences.
     if (this.#node.opening < OPEN_CONCURRENCY && guard?.isOutdated()) {
       this.#node.opening++;
       await this.close(desired.plan.fences.length > 0).finally(() => this.#node.opening--);
@@ -416,7 +418,7 @@ export class PodReconciler {
     } finally {
       this.#node.opening--;
       this.#netnsInUse = this.#guard?.file;
-      // Another pod may be waiting to open its guard.
+      // Another pod may be waiting to open its fences.
       queueMicrotask(this.#node.reconcileAll);
     }
   }
@@ -429,7 +431,8 @@ export class PodReconciler {
       refused === undefined
         ? settings !== this.#settings
         : settings !== refused.settings || clock.now() >= refused.retryAtMs;
-    // The fences can check whether a stage from an annotation is safe only after they know their ring's stage.
+    // If a pod annotation sets the stage, the fences must check that this stage is safe. They need their ring's stage
+    // for that check, so wait until they know it.
     if (!isDue || (plan.isStageAnnotated && guard.fences.some(({ adoption }) => adoption.machine.starting())))
       return false;
     const name = `${pod.namespace}/${pod.name}`;

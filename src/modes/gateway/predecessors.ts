@@ -11,7 +11,7 @@ import { listGatewaysOn } from './other-gateways.ts';
 
 /** The timeout of the query. It must be shorter than the timeout of the chart's readiness probe. */
 const QUERY_TIMEOUT_MS = 2_500;
-/** The size limit of a response, which needs less than 1 KiB per fence. */
+/** The maximum size of a gateway's response. Each fence takes up less than 1 KiB of the response. */
 const RESPONSE_MAX_BYTES = 4 * 1024 * 1024;
 
 export interface Predecessor {

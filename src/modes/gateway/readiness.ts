@@ -5,8 +5,8 @@
  * A new gateway waits for:
  * - The list of pods.
  * - A fence for every pod, for up to 15 s.
- * - A fence for each pod that the old gateway fences, without a time limit. If the old gateway is unresponsive, the new
- *   gateway assumes that it fences every pod. To proceed anyway, delete the old gateway's pod.
+ * - A fence for each pod that the old gateway protects, without a time limit. An unresponsive old gateway is assumed to
+ *   protect every pod. To proceed anyway, delete the old gateway's pod.
  * - Usable keys, certificates and `netnsDir`. The new gateway waits for these only if an old gateway is running, or if
  *   the new gateway cannot fence any pod.
  */
@@ -100,9 +100,9 @@ async function findTakeoverBlockers({
         : [];
     }),
   );
-  // This gateway's own problems (unusable keys, certificates or `netnsDir`) would also affect pods that are scheduled
-  // to this node later. So they block readiness if there is another gateway to keep running, or if this gateway has
-  // fenced none of the pods that need it.
+  // Unusable keys, certificates or `netnsDir` would also affect pods that are scheduled to this node later. So these
+  // problems block readiness if the node has another gateway, which then keeps running. They also block readiness if
+  // some pods need a fence and this gateway has fenced no pod at all.
   const doProblemsBlock = others.length > 0 || (!hasFences && unfenced.length > 0);
   return doProblemsBlock ? [...ownProblems, ...losses] : losses;
 }

@@ -39,9 +39,9 @@ export function isObserving(fences: readonly Fence[]): boolean {
 }
 
 /**
- * Whether a peer of one of these local fences has a fence at `stage` or higher. Local fences whose stage is configured
- * are left out, and do not query their peers. A peer that does not respond counts as unfenced, because broken nftables
- * rules may also block the query.
+ * Asks the peers of `fences` for their stages, and returns whether any peer's fence is at `stage` or higher. A local
+ * fence whose stage comes from its configuration does not ask its peers. Broken nftables rules may also block the
+ * query, so a peer that does not respond counts as having no fence.
  */
 export async function hasRingReached(stage: Stage, fences: readonly Fence[]): Promise<boolean> {
   const unconfigured = fences.filter(({ adoption }) => adoption.machine.origin() !== 'config');

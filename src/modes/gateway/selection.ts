@@ -1,12 +1,12 @@
 /**
  * Decides which pods a gateway treats as members, and why. No I/O.
  *
- * If a selector is configured, the members are the pods that match it. Otherwise they are the pods with MEMBER_LABEL,
- * the pods of known apps, and the siblings of both. A sibling is a pod with the same app name, Helm release and
- * namespace as a member.
+ * If a selector is configured, the members are the pods that match it. Otherwise the members are the pods that have
+ * MEMBER_LABEL or match the table KNOWN_APPS, together with their siblings. A sibling is a pod with the same app name,
+ * Helm release and namespace as a member.
  *
- * A ring keeps the name under which it was discovered. Above `observe`, the ring also keeps the pods that were
- * discovered for it (app-namings.ts).
+ * A ring keeps the name that it got when a gateway first discovered it. Once the ring is above `observe`, the pods that
+ * were discovered for it also stay in it (app-namings.ts).
  *
  * The selection uses only data from the API server. It ignores gossip, because after two rings merge, the foreign
  * members gossip just like the ring's own members.
@@ -37,7 +37,10 @@ interface PlannedMember {
   readonly rings: PodPlan['rings'];
 }
 
-/** State that only a running gateway has. Without it, pods are selected as they would be in a new cluster. */
+/**
+ * State that only a running gateway has. Without this state, pods are selected as if no gateway had run in the
+ * Kubernetes cluster before.
+ */
 export interface SelectionContext {
   readonly kept?: Pick<AppNamings, 'get'>;
   readonly otherGateways?: OtherGateways | undefined;
@@ -53,8 +56,8 @@ interface App {
 }
 
 /**
- * Whether the pod is selected directly: it matches the configured selector or, without one, has MEMBER_LABEL. This is
- * false for a pod that is found only as a known app or as a sibling.
+ * Whether the pod is selected directly. If a selector is configured, the pod must match it. Otherwise the pod must have
+ * MEMBER_LABEL. It is not enough that the pod is in KNOWN_APPS, or belongs to the same app as a member.
  */
 export function isSelected(pod: Pod, { selector }: Pick<GatewayFile, 'selector'>): boolean {
   return selector?.some((one) => matchesSelector(one, pod.labels)) ?? hasMemberLabel(pod);
@@ -76,8 +79,9 @@ export function selectPods<One extends PlannedMember>(
   const withoutApp = byApp.get(NO_APP) ?? [];
   byApp.delete(NO_APP);
   const planned = withoutApp.filter((pod) => isSelected(pod, settings)).map((pod) => plan(pod, SELECTED));
-  // A gateway of an earlier Ringfence release does not give the apps of one Helm release separate rings. While such a
-  // gateway is running, no other gateway does so either. That way, the ring names change on all nodes together.
+  // A gateway of an earlier Ringfence release does not split the apps of one Helm release into separate rings. While
+  // such a gateway is running, newer gateways do not split them either. That way, the ring names change on all nodes
+  // together.
   const hasOlderGateway = otherGateways.ofEarlierRelease !== undefined;
   const maySplit = selector === undefined && cluster === DEFAULT_CLUSTER && !hasOlderGateway;
   const separated = maySplit ? appsNeedingOwnRing(byApp, (id) => appNamings?.get(id)?.naming) : new Set<string>();
@@ -86,19 +90,19 @@ export function selectPods<One extends PlannedMember>(
   for (const [id, all] of byApp) {
     const record = appNamings?.get(id);
     const selected = all.filter((pod) => isSelected(pod, settings));
-    // Automatic discovery adds known apps and siblings (other pods of a member's app) to the selected pods. It applies
-    // if no selector is configured. With a selector, it still applies to a ring above `observe`, whose pods could be
-    // cut off if they lost their fences. The exception is a selector that excludes a pod with MEMBER_LABEL: assume that
-    // the user wants to stop fencing that pod's ring.
+    // Automatic discovery adds two kinds of pods to the selected ones: pods that match KNOWN_APPS, and the other pods
+    // of a member's app. A configured selector normally turns discovery off. But discovery stays on for a ring above
+    // `observe`, because its pods could be cut off if they lost their fences. If the selector excludes a pod with
+    // MEMBER_LABEL, assume that the user wants to stop fencing that ring, and turn discovery off even then.
     const usesDiscovery =
       selector === undefined ||
       (keepsFencesOutsideSelector(record) && all.every((pod) => !hasMemberLabel(pod) || isSelected(pod, settings)));
     const app = { pods: usesDiscovery ? all : selected, selected, record };
     const naming =
       hasOlderGateway && selected.length > 0 ? 'release' : separated.has(id) ? 'app' : namingFor(app, selector, plan);
-    // An older gateway that lacks this app in its table of known apps cannot name the ring of a pod without a Helm
-    // release label, even if it selects the pod. Treat such pods as not selected, so that their ring is suspended on
-    // all nodes.
+    // An older gateway may lack this app in its KNOWN_APPS table. If a pod also has no Helm release label, that gateway
+    // can select the pod but cannot work out its ring's name. Treat such pods as not selected, so that no node fences
+    // their ring.
     const isLeftOut = isSuspended(app, otherGateways) && selected.every((pod) => releaseAppKeyOf(pod) === undefined);
     if (naming === 'table' && (selected.length === 0 || isLeftOut)) discovered.push(app);
     else planned.push(...planApp(app, naming, ports, plan));
@@ -112,9 +116,9 @@ export function selectPods<One extends PlannedMember>(
   const allowlists = discovered.length > 0 ? extraAllowlistsOf(planned) : [];
   for (const app of discovered) {
     const doubt = app.record?.isAdvanced ? undefined : whyMayBeInOtherRing(app, allowlists);
-    // `doubt` is set if another ring's allowlist (`admit`) may cover this app's pods, in which case they may be members
-    // of that ring. The app is then skipped, unless it has already had fences. Any team can configure such an
-    // allowlist, and that must not remove the fences of someone else's app.
+    // `doubt` is set if another ring's allowlist (`admit`) may cover this app's pods, because the pods may then be
+    // members of that ring. Such an app is skipped, unless it has already had fences. Without this exception, any team
+    // could remove the fences of someone else's app by configuring an allowlist.
     const whySkipped =
       whySkippedForOtherGateways(app, otherGateways) ?? (doubt === undefined || hasHadFences(app) ? undefined : doubt);
     const planWithDoubt = (pod: Pod, origin: PodOrigin): One =>
@@ -137,7 +141,8 @@ function namingFor(
   if (record?.isAdvanced) return record.naming;
   if (first === undefined) return 'table';
   const asSelected = () => plan(first, SELECTED).plan.rings;
-  // At `observe`, an explicit ring name replaces the name from the table of known apps.
+  // The ring's name came from KNOWN_APPS. While the ring is at `observe`, an explicitly configured name replaces that
+  // name.
   if (record?.naming === 'table') return asSelected()?.some(({ isWritten }) => isWritten) ? 'release' : 'table';
   const mayLackName = selector === undefined && releaseAppKeyOf(first) === undefined;
   return mayLackName && asSelected() === undefined ? 'table' : (record?.naming ?? 'release');
@@ -168,18 +173,18 @@ function planApp<One extends PlannedMember>(
   if (members.length === pods.length) return members;
   const memberPods = new Set(matching.length > 0 ? matching.map(([pod]) => pod) : selected);
   const rings = appRingsOf(members);
-  // Works out which rings the app's siblings (its pods that are not selected directly) belong to, when there is no
-  // member to copy the rings from. The GossipRings store only how the app's ring was named, so a gateway on a new node
-  // has no record of this. It uses the rings that the pods would be in if they were members.
+  // The app's pods that are not selected directly normally copy their rings from a member. This function handles an app
+  // that has no member. A gateway on a new node has no record of the earlier rings, because a GossipRing stores only
+  // how the ring was named. So use the rings that the pods would be in if they were members.
   const presumedOrigin = () => {
     if (naming === 'table') return undefined;
     const listing = pods.filter((pod) => listedPorts(pod, ports).length > 0);
     const presumed = (listing.length > 0 ? listing : pods).map((pod) => plan(pod, origin));
     return siblingOrigin(presumed, appRingsOf(presumed));
   };
-  // Siblings (the app's pods that are not selected directly) normally take their rings from the app's members. But
-  // there may be no members: the only one is being replaced, or they have lost MEMBER_LABEL or stopped matching the
-  // selector. Above `observe`, the siblings then stay in the rings that they had.
+  // The app's pods that are not selected directly normally take their rings from the app's members. But the app may
+  // have no members. For example, its only member is being replaced, or its members have lost MEMBER_LABEL or stopped
+  // matching the selector. Above `observe`, the remaining pods then stay in their previous rings.
   const ofSiblings =
     members.length === 0 && record?.isAdvanced
       ? (record.ofSiblings ?? presumedOrigin())
@@ -220,8 +225,8 @@ function extraAllowlistsOf(planned: readonly PlannedMember[]): readonly ExtraAll
 }
 
 /**
- * Whether an older gateway is running and does not have this app in its table of known apps. That gateway would remove
- * the app's fences on its own node only, which would cut members off.
+ * Whether an older gateway is running whose KNOWN_APPS table lacks this app. That gateway would remove the app's fences
+ * from its node while the other nodes kept theirs, and members would be cut off.
  */
 function isSuspended(app: App, { ofEarlierRevision }: OtherGateways): boolean {
   if (ofEarlierRevision === undefined) return false;
@@ -230,9 +235,9 @@ function isSuspended(app: App, { ofEarlierRevision }: OtherGateways): boolean {
 }
 
 /**
- * Returns why a known app gets no ring because of another gateway: one of an earlier release is running, or one of
- * another installation may already fence the app. Otherwise undefined. Use this only for an app that was found solely
- * through the table of known apps.
+ * Returns why another gateway prevents this app from getting a ring, or undefined if none does. There are two cases: a
+ * gateway of an earlier Ringfence release is running, or a gateway of another installation may already fence the app.
+ * Use this only for an app that was found solely through KNOWN_APPS.
  */
 function whySkippedForOtherGateways(app: App, others: OtherGateways): string | undefined {
   const { ofEarlierRelease, ofEarlierRevision, ofOtherInstallation } = others;
@@ -275,7 +280,7 @@ interface AppRings {
 
 function appRingsOf(members: readonly PlannedMember[]): AppRings {
   const distinct = (some: readonly PlannedMember[]) => {
-    // An extra ring (one added by `extra-ports`) contains only the pods that have its port. Siblings never join it.
+    // A ring that `extra-ports` adds contains only the pods that have its port. The app's other pods never join it.
     const rings = some.flatMap(({ rings = [] }) => rings).filter(({ isExtra }) => !isExtra);
     return [...new Map(rings.map((ring) => [`${ring.port} ${ring.cluster}`, ring])).values()];
   };
@@ -296,17 +301,16 @@ function mayBeSibling(
     name !== undefined &&
     (unannotated.length > 0 || !names.has(name)) &&
     siblingOf.every(({ cluster }) => cluster !== name);
-  // A sibling is only presumed to be a member, because it belongs to the same app as one. That is not enough for a
-  // hostNetwork pod, because it would put the node's address on the ring's allowlist.
+  // This pod is only presumed to be a member, because it belongs to the same app as a member. A presumption is not
+  // enough for a hostNetwork pod, which would put the node's address on the ring's allowlist.
   return !hostNetwork && !namesOtherRing && !siblingOf.some(({ port }) => httpPorts?.includes(port));
 }
 
 /**
- * Returns the PodOrigin for an app's siblings (its pods that are not selected directly). It lists the rings of the
- * app's members, which the siblings may also belong to. A ring from a `cluster` annotation counts only if every member
- * has such an annotation. This keeps a single annotated pod, such as a canary, from taking the siblings out of their
- * ring. If several rings use the same port, that port is skipped, because the siblings could belong to any of those
- * rings.
+ * Returns the PodOrigin for the app's pods that are not selected directly. It lists the rings of the app's members,
+ * because those pods may belong to the same rings. A ring that a `cluster` annotation names is listed only if every
+ * member has such an annotation. Otherwise one annotated pod, such as a canary, could move the other pods out of their
+ * ring. Rings that share a port are left out, because the pods could belong to any of them.
  */
 function siblingOrigin([first]: readonly PlannedMember[], { all, unannotated }: AppRings): PodOrigin | undefined {
   const siblingOf = groups(unannotated.length > 0 ? unannotated : all, ({ port }) => `${port}`)

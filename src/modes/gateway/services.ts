@@ -17,7 +17,9 @@ export const RING_SERVICES_MAX = 1_024;
 
 export interface BackendPod {
   readonly pod: Pod;
-  /** The rings that the pod is a member of. Undefined if a ring's name is unknown. */
+  /**
+   * The rings that the pod is a member of. Undefined if the gateway cannot determine the name of one of those rings.
+   */
   readonly rings: readonly Pick<Membership, 'cluster' | 'port'>[] | undefined;
 }
 

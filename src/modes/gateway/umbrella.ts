@@ -1,8 +1,9 @@
 /**
- * One Helm release can contain several apps, as with an umbrella chart. This module decides which of them keeps the
- * default ring name, `RELEASE.NAMESPACE`. No I/O.
+ * One Helm release can contain several apps, as with an umbrella chart. This module decides which app keeps the default
+ * ring name, `RELEASE.NAMESPACE`. No I/O.
  *
- * The app that ran first gets the name. In a tie, Tempo gets it, or otherwise the first app in alphabetical order.
+ * The app that was running first keeps the name. If several apps appear together, Tempo gets the name. If Tempo is not
+ * among them, the first app in alphabetical order gets it.
  */
 
 import { groups } from '../../base/process/group-by.ts';
@@ -12,18 +13,21 @@ import { APP_NAME_LABEL, appNamesOf, hasMemberLabel, KNOWN_APPS, RELEASE_LABEL }
 import { hasSidecar } from './plan.ts';
 
 /**
- * The apps that get separate rings when they share a Helm release. Apps added in later revisions of KNOWN_APPS are
- * excluded. Such an app may already be in its release's ring because its pods have MEMBER_LABEL, and a Ringfence
- * upgrade must not rename that ring.
+ * The apps that get separate rings when they share a Helm release. Only the original entries of KNOWN_APPS are
+ * included. An app that was added to that list later may already be in its Helm release's ring, because its pods have
+ * MEMBER_LABEL. A Ringfence upgrade must not rename that ring.
  */
 const SEPARATE_APPS = appNamesOf(KNOWN_APPS.filter(({ since }) => since === undefined));
 
 /**
- * Returns the IDs of the apps whose ring name must include the app's name, because another app in their Helm release
- * has the default ring name. `apps` contains the pods, keyed by `appIdOf`. `namingOf` returns how an app's ring is
- * currently named. Only the app names in SEPARATE_APPS are considered, because two arbitrary names may just be two
- * workloads of one app. An app that already has the default ring name keeps it. Among new apps, Tempo gets it, or
- * otherwise the first app in alphabetical order.
+ * Returns the IDs of the apps that cannot use the default ring name, because another app in their Helm release has it.
+ * The ring name of such an app must include the app's name. `apps` contains the pods, keyed by `appIdOf`. `namingOf`
+ * returns how an app's ring is currently named.
+ *
+ * Only the apps in SEPARATE_APPS are considered, because two other app names may just be two workloads of one app.
+ *
+ * An app that already has the default ring name keeps it. Among new apps, Tempo gets the name. If Tempo is not among
+ * them, the first app in alphabetical order gets it.
  */
 export function appsNeedingOwnRing(
   apps: ReadonlyMap<string, readonly Pod[]>,
@@ -45,7 +49,8 @@ export function appsNeedingOwnRing(
   const separated = groups(candidates, ({ release }) => release).flatMap((ofRelease) => {
     const currentOwners = ofRelease.flatMap(({ app, ownsDefaultName }) => (ownsDefaultName ? app : []));
     const names = ofRelease.map(({ app }) => app).sort();
-    // Tempo has priority, because its chart configures RELEASE.NAMESPACE as the app's own cluster label.
+    // Among new apps, Tempo gets the default ring name, because its chart configures RELEASE.NAMESPACE as Tempo's own
+    // cluster label.
     const nameOwners = currentOwners.length > 0 ? currentOwners : [names.includes('tempo') ? 'tempo' : names[0]];
     return ofRelease.flatMap(({ id, app }) => (nameOwners.includes(app) ? [] : id));
   });

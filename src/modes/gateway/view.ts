@@ -13,7 +13,7 @@ interface ViewOptions {
   readonly gateway: Pick<Gateway, 'pods' | 'unfencedPorts'>;
   readonly podIndex: Pick<PodIndex, 'hasSynced' | 'doubts' | 'peerText' | 'podAt' | 'podsOf'>;
   readonly cluster: GatewayState['cluster'];
-  /** Describes the unselected pod at an address (unselected-pods.ts). */
+  /** Describes the pod at an address, for pods that the gateway has not selected for fencing (unselected-pods.ts). */
   readonly unselectedAt?: (address: string) => string | undefined;
   /** All watches of the API server. */
   readonly watches: readonly Pick<Watch<unknown>, 'lastAnswerMs' | 'problem'>[];
@@ -48,8 +48,9 @@ export function createGatewayView({
     },
     cluster,
     doubts: () => new Map([...podIndex.doubts()].map(([cluster, doubt]) => [escapeRingName(cluster), doubt])),
-    // Describing an unselected pod takes a request to the API server. Anyone can make a fence reject traffic, so peers
-    // from rejections, which always have `unlisted` set, are not looked up. Only members that block a stage change are.
+    // Looking up a pod that the gateway has not selected takes a request to the API server. Anyone can make a fence
+    // reject traffic, so do not look up the senders of rejected traffic. They always have `unlisted` set. Look up only
+    // the members that block a stage change.
     peerText: (about) =>
       podIndex.peerText(about) ?? (about.unlisted === undefined ? unselectedAt?.(about.peer.address) : undefined),
     podAt: podIndex.podAt,
@@ -67,7 +68,8 @@ function escapeRingName(cluster: string): string {
 function podState({ pod, plan, pendingSettings, isPortTaken, why }: LocalPod): LocalPodState {
   const expectsFence = plan.fences.length > 0 && !isPortTaken;
   const state = why === undefined ? 'fenced' : expectsFence ? 'waiting' : 'alone';
-  // A fenced pod keeps its fence when its settings become invalid, so the error is reported as a fault.
+  // A pod keeps its fence when its settings become invalid. Its state then stays `fenced`, so list the error in
+  // `faults`.
   const misconfiguration = state === 'fenced' && plan.skipped !== undefined ? [plan.skipped.why] : [];
   return {
     name: escapeText(qualifiedName(pod), TEXT_MAX_BYTES),

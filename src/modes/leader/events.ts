@@ -9,11 +9,12 @@ export interface RingEvent {
 }
 
 /**
- * Returns the Events for a change in a GossipRing's status. There are Events for:
- * - The start and end of a cut-off, a merge or a split.
- * - A change of stage or cluster label.
- * - Anything that stalls the ring.
- * - A new finding, if its row in the findings table has an Event reason.
+ * Returns the Events for a change in a GossipRing's status. There is an Event when:
+ * - A member is cut off, the ring merges with another ring, or the ring splits. There is also one when that problem
+ *   ends.
+ * - The stage or the cluster label changes.
+ * - The `Stalled` condition reports that the ring cannot advance.
+ * - A new finding appears, and the findings table defines an Event reason for it.
  */
 export function eventsOf(before: RingStatus | undefined, after: RingStatus): readonly RingEvent[] {
   const conditionOf = (status: RingStatus | undefined, wanted: string) =>
@@ -31,8 +32,8 @@ export function eventsOf(before: RingStatus | undefined, after: RingStatus): rea
     else if (type === 'Isolated' && previous?.status === badStatus)
       events.push({ type: 'Normal', reason: current.reason, message: current.message });
   }
-  // The Isolated condition normally reports a cut-off. If the ring has also merged, that condition reports the merge
-  // instead, so the cut-off needs its own Event.
+  // The `Isolated` condition normally reports that a member is cut off. But if the ring has also merged with another
+  // ring, the condition reports only the merge. In that case, add a separate `CutOff` Event.
   if (after.verdict === 'CutOff' && before?.verdict !== 'CutOff' && !events.some(({ reason }) => reason === 'CutOff'))
     events.unshift({ type: 'Warning', reason: 'CutOff', message: conditionOf(after, 'Ready')?.message ?? '' });
   const { step, label, allFindings = [] } = after;
@@ -40,9 +41,9 @@ export function eventsOf(before: RingStatus | undefined, after: RingStatus): rea
     const message = `The ring now uses ${label === undefined ? 'its name as its cluster label' : `its apps' cluster label, "${label}"`}.`;
     events.push({ type: 'Normal', reason: 'Label', message });
   }
-  // Some findings also appear in the status fields `labelProblem` and `gatewayProblems`, which earlier Ringfence
-  // releases use. Each distinct message in those fields gets an Event. Any other finding gets one Event per code,
-  // regardless of which pods it affects.
+  // Earlier Ringfence releases use the status fields `labelProblem` and `gatewayProblems`, so some findings also appear
+  // there. For those findings, emit one Event for each distinct message. For all other findings, emit one Event for
+  // each finding code, whichever pods are affected.
   const legacyMessagesOf = (status?: RingStatus) => [status?.labelProblem, ...(status?.gatewayProblems ?? [])];
   // A status lacks `allFindings` if an earlier Ringfence release wrote it, or if the CRD is older. In that case it is
   // unknown which findings are new, so none is treated as new.

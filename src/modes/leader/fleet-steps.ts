@@ -13,14 +13,14 @@ import type { NodeReport } from './messages.ts';
 import type { RingStatus } from './status.ts';
 
 /**
- * How many other gateways a gateway asks at a time for a missed `--fleet` command, while it has no contact with the
- * leader. It reaches them at the addresses of the ring's members.
+ * A gateway that has no contact with the leader asks other gateways whether it has missed a `--fleet` command. This is
+ * how many it asks at a time. It reaches them at the addresses of the ring's members.
  */
 const QUERIED_PEERS_MAX = 2;
 
 /**
- * A `--fleet` command as it appears in a GossipRing's status or in a gateway's report. Ringfence 0.1.0 knows only the
- * field `fleetStep`, which always describes a command that lowers the stage.
+ * The fields that describe a `--fleet` command in a GossipRing's status or in a gateway's report. Ringfence 0.1.0 does
+ * not know `manualStep`. It reads only `fleetStep`, which is set only if the command lowers the stage.
  */
 export type FleetStepFields = Pick<RingStatus, 'manualStep' | 'fleetStep'>;
 
@@ -32,8 +32,8 @@ export function toFleetStepFields(step: FleetStep | undefined): FleetStepFields 
 /** Returns the command that takes precedence among those in `records`. */
 export function latestFleetStepOf(records: readonly (FleetStepFields | undefined)[]): FleetStep | undefined {
   const numbered = lastFleetStep(records.map((one) => one?.manualStep));
-  // Commands from earlier Ringfence releases have no sequence number. The newest such command applies, unless a
-  // numbered command is more recent.
+  // Commands from earlier Ringfence releases have no sequence number, so compare them by time. The newest of them
+  // applies, unless a command with a sequence number is more recent.
   const unnumbered = records.flatMap((one) => (one?.manualStep === undefined ? (one?.fleetStep ?? []) : []));
   const atMs = Math.max(numbered?.atMs ?? 0, ...unnumbered.map((step) => step.atMs));
   const newest = unnumbered
@@ -67,8 +67,8 @@ export interface FleetStepFacts {
 
 /**
  * Returns the last `--fleet` command, for the leader to store in the status. A command that lowered the stage normally
- * stays in effect until another `--fleet` command withdraws it. But if users have since raised every fence
- * individually, this marks the command as ended.
+ * stays in effect until another `--fleet` command withdraws it. But users may instead raise the stage of every fence
+ * individually. In that case, the returned command has the kind `ended`.
  */
 export function ringFleetStep({ before, reported, lowest }: FleetStepFacts): FleetStep | undefined {
   const step = latestFleetStepOf([before, ...reported]);
@@ -78,14 +78,19 @@ export function ringFleetStep({ before, reported, lowest }: FleetStepFacts): Fle
 }
 
 /**
- * A placeholder that records in a GossipRing's status that there has been no `--fleet` command, although users have
- * given stage commands to individual gateways. An empty field would be ambiguous, because a leader of an earlier
- * Ringfence release may leave a command out of the status. The next `--fleet` command could then be mistaken for such
- * an old, omitted command instead of a new one.
+ * A placeholder for a GossipRing's status that means "there has been no `--fleet` command". The leader writes it when
+ * users have changed the stage only at individual gateways.
+ *
+ * An empty field would be ambiguous, because the leader of an earlier Ringfence release may omit a command from the
+ * status. When the next `--fleet` command arrived, the leader could not tell whether it was new or had merely been
+ * omitted.
  */
 export const NO_FLEET_STEP: FleetStep = { kind: 'ended', stage: 'observe', sequence: 0, atMs: 0 };
 
-/** Returns `last` if it is known to be newer than the command in the previous status, `before`. */
+/**
+ * Returns the latest `--fleet` command (`last`) if it is newer than the command in the previous status (`before`).
+ * Returns undefined if it is not newer, or if either command is missing.
+ */
 export function newCommandSince(
   before: FleetStepFields | undefined,
   last: FleetStep | undefined,
@@ -95,16 +100,17 @@ export function newCommandSince(
 }
 
 /**
- * Whether the `--fleet` command that lowered the stage according to `record` has since been withdrawn by `last`, the
- * ring's latest `--fleet` command.
+ * Whether a `--fleet` command that lowered the stage has since been withdrawn. `record` holds that command, and `last`
+ * is the ring's latest `--fleet` command.
  */
 export function isWithdrawn(record: FleetStepFields | undefined, last: FleetStep | undefined): boolean {
   return record?.fleetStep !== undefined && last !== undefined && last.kind !== 'down';
 }
 
 /**
- * Passes the ring's last `--fleet` command to `fences`. That is either the command known on this node or the one in
- * `reportedFields`, which comes from the leader or from another gateway.
+ * Passes the ring's last `--fleet` command to `fences`. There are two candidates, and the later one wins: the command
+ * that this node knows, and the command in `reportedFields`. `reportedFields` comes from the leader or from another
+ * gateway.
  */
 export function applyFleetStep(
   ring: Ring,
@@ -112,13 +118,14 @@ export function applyFleetStep(
   reportedFields: FleetStepFields | undefined,
 ): void {
   const machines = fences.map(({ adoption }) => adoption.machine);
-  // Read the fences' own records too, because a fence that has just started is not yet registered with the ring.
+  // A fence that has just started is not yet registered with `ring`. So also ask each fence which command it has
+  // recorded.
   const own = machines.map((machine) => machine.manualStep()).filter((step) => step?.isFleet);
   const known = lastFleetStep([ring.lastFleetStep(), ...own]);
   const step = latestFleetStepOf([toFleetStepFields(known), reportedFields]);
   if (step === undefined) return;
-  // A user may have raised the stage manually at this gateway after the `--fleet` command. That overrides the command,
-  // also for pods that start on this node later.
+  // After the `--fleet` command, a user may have raised the stage manually at this gateway. The manual change overrides
+  // the `--fleet` command, even for pods that start on this node later.
   const isWithdrawnHere = ring.manualSteps().some((one) => !one.isFleet && one.kind === 'up' && isAfter(one, step));
   for (const machine of machines) {
     if (machine.manualStep() !== undefined || !isWithdrawnHere) void machine.applyFleetStep(step);
@@ -129,9 +136,9 @@ export function applyFleetStep(
  * Asks the gateways of other nodes for the last `--fleet` command. It contacts them at the addresses of a few members,
  * because those addresses are known even without the API server. Only signed responses are accepted.
  *
- * If all fences are at their lowest stage, they cannot have missed a command to lower the stage, so the query is
- * skipped. But if a `--fleet` command put them at that stage, the query still runs, because they may have missed the
- * withdrawal of that command.
+ * If every fence is already at the lowest stage that its configuration allows, no missed command could lower it
+ * further. The query is then skipped, unless a `--fleet` command lowered the fences to that stage. In that case they
+ * may have missed the withdrawal of that command.
  */
 export function queryPeersForFleetStep(ring: Ring, local: ReadonlySet<string>, queryGateway: QueryGateway): void {
   const isLoweredByFleet = ring.recordedFleetStep()?.kind === 'down';

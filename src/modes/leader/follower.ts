@@ -1,7 +1,7 @@
 /**
- * The follower side of the coordination. It runs in every gateway, including the leader. It reports on the local
- * fences, stores the rosters (the leader's list of each ring's fences, see rosters.ts), and applies the stage changes
- * that the leader has decided.
+ * Follows the leader. This code runs in every gateway, including the leader itself. It reports on the local fences, and
+ * applies the stage changes that the leader has decided. It also stores the list of each ring's fences that the leader
+ * sends (rosters.ts).
  */
 
 import type { Clock } from '../../base/process/clock.ts';
@@ -48,14 +48,15 @@ import { needsStep } from './step.ts';
 import { pinnedStage, STEP_BACK_STAGE } from './step-back.ts';
 
 /**
- * A roster (the leader's list of a ring's fences) expires if the leader has not confirmed it for this long. Without a
- * roster, each fence queries its peers' fences directly to learn their stages.
+ * The leader sends each gateway a list of each ring's fences. A list expires if the leader has not confirmed it for
+ * this long. Without the list, each fence queries its peers' fences directly to learn their stages.
  */
 export const ROSTER_TTL_MS = 20_000;
 
 /**
- * If the leader has not requested a report on a ring for `after` milliseconds, the gateway queries other gateways for a
- * `--fleet` command that it may have missed. It repeats the query every `askEvery` milliseconds.
+ * Without a leader, a gateway may miss a `ringfence stage --fleet` command. So if the leader has not requested a report
+ * on a ring for `after` milliseconds, the gateway asks other gateways for the latest such command. It asks again every
+ * `askEvery` milliseconds.
  */
 const LEADERLESS_MS = { after: 10_000, askEvery: 3_000 } as const;
 
@@ -69,7 +70,7 @@ export interface FollowerOptions extends Omit<FenceSurroundings, 'gateway'> {
   gateway(): GatewayState;
   localPods(): readonly LocalPod[];
   isPlacedHere(pod: NonNullable<ReportRequest['pod']>): Promise<boolean>;
-  /** Returns the status of the ring's GossipRing, if a leader of this installation wrote it. */
+  /** Returns the status of the ring's GossipRing. Ignores a status that an earlier Ringfence installation wrote. */
   statusOf(ring: string): RingStatus | undefined;
   /** Whether no leader has ever seen a fence of the ring, as is the case right after installation. */
   isNew(ring: string): boolean;
@@ -83,8 +84,8 @@ interface CachedRoster {
   readonly gateways: readonly GatewayAddress[];
   readonly confirmedMs: number;
   /**
-   * When the leader collected this roster. The leader sends the data that it collected in its previous round, so this
-   * is the time of the leader's previous request.
+   * When the leader collected this list of fences. The leader sends the data that it collected in its previous round,
+   * so this is the time of the leader's previous request.
    */
   readonly gatheredMs: number;
 }
@@ -105,8 +106,8 @@ export class Follower {
       controlsStage(ownStage) {
         const status = statusOf(ring);
         if (status === undefined) return false;
-        // The leader normally controls the stage only while there is a working leader. But a manual stage change that
-        // is recorded in the status stays in effect even without one.
+        // If the GossipRing's status records a manual stage change, that change stays in effect even without a leader.
+        // In all other cases, the status controls the stage only while there is a working leader.
         if (status.heldAt !== undefined || (status.raisedTo !== undefined && ownStage === undefined)) return true;
         return hasLeader() && (ownStage === undefined || ownStage === status.goal);
       },
@@ -147,8 +148,8 @@ export class Follower {
   }
 
   /**
-   * Applies the pending stage change to the given fences of one ring. The fences do not have to be registered with the
-   * ring yet.
+   * Moves `fences` to the stage that the leader or a `--fleet` command has requested for the ring. `fences` may include
+   * fences that are not in `ring.fences` yet.
    */
   applyStep(ring: Ring, fences: readonly FenceState[]): void {
     const status = this.#options.statusOf(ring.name);
@@ -173,9 +174,10 @@ export class Follower {
   }
 
   /**
-   * Handles a request that another gateway sent to a member's address, to ask for the last `--fleet` command. The
-   * leader may reach this handler by mistake, if a member has reused a gateway's address. The response has no node
-   * name, so the leader cannot take it for a node's report.
+   * Another gateway can ask this gateway for the latest `--fleet` command, by sending a request to the address of a
+   * member on this node. This function handles that request. If a member has reused a gateway's address, the leader may
+   * also reach this handler by mistake. The response has no node name, so the leader cannot mistake it for a node's
+   * report.
    */
   readonly handlePodRequest = async (body: string, token: string): Promise<AdminResponse> => {
     const request = parseRequest(body);
@@ -204,8 +206,8 @@ export class Follower {
       localPods().flatMap(({ pod, plan }) => plan.fences.map(({ name }) => [name, pod.addresses])),
     );
     for (const ring of rings()) {
-      // Read the digest before building the report. If the settings change in between, the report must not claim to be
-      // based on the new ones.
+      // Compute the digest of the ring's settings before building the report. If the settings change in the meantime,
+      // the report must not claim to be based on the new settings.
       const settings = digestOf(this.#options.statusOf(ring.name)?.settings);
       const report = await ring.report();
       if (report !== undefined)
@@ -245,8 +247,8 @@ export class Follower {
   }
 
   /**
-   * Stores the rosters from the leader's request. A new leader sends no rosters in its first round, so the existing
-   * rosters of local rings are kept until they expire.
+   * Stores the lists of each ring's fences that came with the leader's request. A new leader sends no lists in its
+   * first round. So for rings that have fences on this node, the existing lists are kept until they expire.
    */
   #storeRosters(sent: ReportRequest['rosters']): void {
     const confirmedMs = this.#options.clock.now();
@@ -300,10 +302,10 @@ function stepBackFacts(ring: Ring, report: RingReport): Pick<ReportedRing, 'unfe
   const names = new Set(
     unfenced.flatMap(({ hasLastingProof, name = '' }) => (hasLastingProof ? escapeText(name) : [])),
   );
-  // Whether the ring's stage can be lowered without harming this member. The member must be a pod of the ring, and
-  // either have a fence that the leader controls, or have no running fence. The latter includes a member whose fence is
-  // down, so that its admin port refuses connections. Its gossip goes through the kernel fallback (nftables rules),
-  // which works with every stage.
+  // Whether the ring's stage can be lowered without harming this member. The member must be a pod of the ring. If it
+  // has a running fence, the leader must control that fence. A fence that is down, so that its admin port refuses
+  // connections, is no obstacle. The member's gossip then goes through the kernel fallback (nftables rules), which
+  // works with every stage.
   const isCompatible = ({ address, listed, fence }: Evidence) =>
     listed &&
     (ring.leader.fencesAt(address) !== undefined ||
@@ -318,8 +320,8 @@ function stepBackFacts(ring: Ring, report: RingReport): Pick<ReportedRing, 'unfe
 }
 
 /**
- * Whether there is any sign that the ring has merged with another ring. This is stricter than the reports, which omit
- * signs that could have another explanation, because any such sign must prevent the leader from lowering the stage.
+ * Whether there is any sign that the ring has merged with another ring. Reports omit signs that could have another
+ * explanation. This function counts those too, because the leader must not lower the stage if a merge is possible.
  */
 function hasSignsOfMerge(gossip: GossipView, nowMs: number): boolean {
   if (gossip.alarms(nowMs).length > 0) return true;
@@ -329,7 +331,8 @@ function hasSignsOfMerge(gossip: GossipView, nowMs: number): boolean {
 
 function allowlistFacts({ name, fences }: Ring, { isNew, statusOf }: FollowerOptions): AllowlistStatus {
   if (fences.some(({ config }) => config.needsListing)) return { needsListing: true };
-  // A ring that has been fenced from its very start cannot have had members outside its allowlist before it was fenced.
+  // If every app in a new ring started with its fence already in place, no member outside the allowlist can have
+  // joined.
   const isFencedFromStart = isNew(name) && fences.every(({ env }) => env.foundRunning === false);
   return { outsideMembers: isFencedFromStart ? [] : findOutsideMembers(fences, statusOf(name)?.outsideMembers) };
 }
@@ -403,8 +406,8 @@ function reportOf(
         auto,
         isHeld: isManuallyLowered,
         floor: config.floor,
-        // If a pod does not gossip, its fence reports the next stage change as not safe. Otherwise, a leader of an
-        // earlier Ringfence release would advance a ring in which no pod gossips.
+        // The leader may run an earlier Ringfence release, which would advance a ring in which no pod gossips. To
+        // prevent that, a fence whose pod does not gossip reports the next stage as not safe.
         isSafe: step?.readiness === 'safe' && !needsFreshAnswers && !isIdle,
         settleMs,
         ...(needsFreshAnswers && { needsFreshAnswers }),

@@ -19,9 +19,9 @@ import { digestOf, type RingStatus, readStatus } from './status.ts';
 
 const APP_MAX_BYTES = 63;
 /**
- * The maximum number of entries in `status.namings`, which has one entry per app. The status must stay small, because
- * every gateway watches every GossipRing. A ring with more apps than this has an explicit name, so its namings do not
- * need to be recorded.
+ * The maximum number of entries in `status.namings`, which records for each app how the ring's name was derived. The
+ * status must stay small, because every gateway watches every GossipRing. A ring with more apps than this has an
+ * explicit name, so there is no derivation to record.
  */
 const NAMINGS_MAX = 20;
 const SPEC_ERROR_MAX_BYTES = 500;
@@ -81,9 +81,9 @@ export function listRings(pods: readonly PlannedMember[], objects: readonly Ring
 }
 
 /**
- * Returns the namespaces in which the ring's members run, or last ran. Normally only running pods add a namespace. But
- * an automatically derived ring name already contains the namespace, so a pod in such a ring counts even before it
- * runs.
+ * Returns the namespaces in which the ring's members run, or last ran. Normally a new namespace is included only once a
+ * pod of the ring is running there. But an automatically derived ring name already contains the namespace. So for such
+ * a ring, a pod's namespace is included even before the pod runs.
  */
 function namespacesOf(ring: string, pods: readonly PlannedMember[], last: RingObject | undefined): readonly string[] {
   // A status that an earlier Ringfence release wrote lists no namespaces. If the ring has ever run, assume that it ran
@@ -99,18 +99,21 @@ function namespacesOf(ring: string, pods: readonly PlannedMember[], last: RingOb
 }
 
 /**
- * Whether `namespace` is among a ring's `namespaces`. A ring that has never run has no namespaces yet, so any namespace
- * may claim the ring.
+ * Whether `namespace` is among a ring's `namespaces`. A ring that has never run has no namespaces yet, so the result is
+ * then true for every namespace.
  */
 export function isRingNamespace(namespaces: readonly string[], namespace: string): boolean {
   return namespaces.length === 0 || namespaces.includes(namespace);
 }
 
 /**
- * Chooses which of the GossipRings with a ring's name represents the ring. `last` is the one that did so until now. If
- * the ring spans several namespaces, its pods may all leave the namespace of `last`. The ring still keeps `last`,
- * because the members may depend on its settings, but `last` accepts no new spec (`acceptSpec`). If someone then sets a
- * spec on a GossipRing in one of `podNamespaces`, that GossipRing takes over.
+ * Several namespaces may each have a GossipRing with the ring's name. Chooses the one that represents the ring. `last`
+ * is the previous choice.
+ *
+ * If the ring spans several namespaces, all its pods may leave the namespace of the previous GossipRing. The ring still
+ * keeps that GossipRing, because the members may depend on its settings. However, changes to its spec are no longer
+ * accepted (`acceptSpec`). If someone then sets a spec on a GossipRing in one of `podNamespaces`, the ring switches to
+ * that GossipRing.
  */
 function chooseGossipRing(
   named: readonly RingObject[],
@@ -119,9 +122,9 @@ function chooseGossipRing(
 ): RingObject | undefined {
   const own = named.filter(({ namespace }) => podNamespaces.includes(namespace));
   if (last === undefined || own.includes(last)) return last ?? own[0];
-  // The ring has no pods left in the namespace of its last GossipRing. Keep that GossipRing only if its status shows
-  // that the ring already spanned one of the current namespaces. A status that an earlier Ringfence release wrote lists
-  // no namespaces, so assume that the ring did.
+  // The ring has no pods left in the namespace of its previous GossipRing. Keep that GossipRing only if its status
+  // lists a namespace in which the ring has pods now. Earlier Ringfence releases did not list namespaces in the status,
+  // so treat a status without the list as a match.
   const hasSpanned = listOf(last.status['namespaces'] ?? podNamespaces).some((one) =>
     podNamespaces.includes(textOf(one)),
   );
@@ -134,9 +137,9 @@ function chooseGossipRing(
 }
 
 /**
- * Returns the GossipRings of suspended rings. A ring is suspended, and has no fences on any node, while a gateway of an
- * earlier release that does not recognise the ring is running. A pod counts only for the GossipRing in its own
- * namespace.
+ * Returns the GossipRings of suspended rings. A gateway of an earlier Ringfence release may not recognise a ring. While
+ * such a gateway is running, the ring is suspended: it has no fences on any node. For each pod, the result includes
+ * only GossipRings in the pod's own namespace.
  */
 export function suspendedGossipRings(
   pods: readonly PlannedMember[],
@@ -170,8 +173,8 @@ export function configuredStagesOf({ ring, pods, siblings }: ListedRing): RingFa
 }
 
 /**
- * Returns the addresses of the explicitly selected pods. Pods that were discovered only through the table of known apps
- * are excluded.
+ * Returns the addresses of the pods that the user explicitly selected. Excludes pods that were found only because they
+ * match Ringfence's built-in list of apps (KNOWN_APPS).
  */
 export function selectedAddresses(pods: readonly PlannedMember[]): ReadonlySet<string> {
   return new Set(
@@ -180,11 +183,13 @@ export function selectedAddresses(pods: readonly PlannedMember[]): ReadonlySet<s
 }
 
 /**
- * Returns how the ring's name was derived for each of its apps (gateway/app-namings.ts), to be stored in the
- * GossipRing's status. An earlier Ringfence release may have put several apps of an umbrella chart into one ring. This
- * function changes their namings to give them separate rings, once all fences are known to be at `observe`. At that
- * stage, renaming a ring cuts nobody off. A ring is not separated if a user lowered its stage, or if it has its own
- * settings, because neither would carry over to the new rings.
+ * Returns how the ring's name was derived for each of its apps (gateway/app-namings.ts). The result is stored in the
+ * GossipRing's status.
+ *
+ * An earlier Ringfence release may have put several apps of an umbrella chart into one ring. This function changes how
+ * their ring names are derived, so that the apps get separate rings. It waits until all fences are known to be at
+ * `observe`, where renaming a ring cuts nobody off. It does not separate a ring whose stage a user has lowered, or a
+ * ring that has its own settings. The new rings would inherit neither the lowered stage nor the settings.
  */
 export function namingsOf(
   { pods, siblings }: ListedRing,
@@ -192,9 +197,9 @@ export function namingsOf(
   nodes: readonly NodeFacts[],
   { stages = [], step, heldAt, settings = {} }: Pick<RingStatus, 'stages' | 'step' | 'heldAt' | 'settings'>,
 ): RingStatus['namings'] {
-  // Leave out an app that was found through the table of known apps until its ring has had fences. The gateways may
-  // still find from its pods' addresses that it belongs to another ring, and skip it. Recording it in the status would
-  // give it its own ring permanently.
+  // Some apps are found through Ringfence's built-in list (KNOWN_APPS). Leave such an app out until its ring has had
+  // fences. Until then, the addresses of the app's pods may still show that the app belongs to another ring, and the
+  // gateways then skip the app. If the status recorded the app, the app would get its own ring permanently.
   const apps = [...membersByApp([...pods, ...siblings])].filter(
     ([, members]) => stages.length > 0 || namingOf(members) !== 'table',
   );

@@ -113,8 +113,8 @@ interface ReconcileState {
   reconciledMs?: number;
   writtenMs?: number;
   /**
-   * The digest by which the leader detects whether a status's messages have changed in more than their numbers. This is
-   * the value for the last status that was written.
+   * A digest of the messages in the last status that was written. The leader uses it to detect whether anything other
+   * than the numbers in those messages has changed.
    */
   messageDigest?: string;
   notBeforeMs?: number;
@@ -228,8 +228,9 @@ export class Leader {
     for (const [name, listed] of used)
       jobs.set(keyOf({ ...listed, name }), (state) => this.#reconcileRing(listed, cluster, state));
     this.#states = new Map([...jobs.keys()].map((key) => [key, this.#states.get(key) ?? {}]));
-    // If a roster (a ring's list of fences and their stages) has changed, run the next round soon. Until the nodes
-    // receive the new roster, they check the next stage change against outdated stages of the other fences.
+    // A roster lists a ring's fences and their stages. If one has changed, run the next round soon to send it to the
+    // nodes. Until then, the nodes use outdated stages of the other fences to decide whether the next stage change is
+    // safe.
     this.#needsFastRounds = [...this.#rosters].some(([ring, { digest }]) => rosters.get(ring)?.digest !== digest);
     const byNamespace = groupBy([...jobs], ([key]) => key.slice(0, key.indexOf('/')));
     await inLanes(byNamespace, WRITE_CONCURRENCY, (ofOne) => this.#reconcileNamespace(...ofOne));
@@ -324,8 +325,8 @@ export class Leader {
     state.settling = settling;
     const hasNewSettings = digestOf(status.settings) !== digestOf(object.status['settings']);
     const isStepImminent = settling !== undefined || (status.step !== undefined && status.silentNodes?.length === 0);
-    // `auto` has lowered the stage because a member was cut off. That member should rejoin within seconds, so run the
-    // next round soon to update the status.
+    // A member was cut off, so the stage was lowered automatically. That member should rejoin within seconds, so run
+    // the next round soon to update the status.
     const isRecovering = status.wentBack !== undefined && status.findings?.kind === 'cut_off';
     this.#needsFastRounds ||= isStepImminent || hasNewSettings || isRelabelling || isRecovering;
     const namings = namingsOf(listed, settings, nodes, status);
@@ -339,8 +340,8 @@ export class Leader {
   }
 
   /**
-   * Reconciles a GossipRing that represents no ring. A ring with the same name may exist and be represented by another
-   * GossipRing. In that case, `used` is that ring.
+   * Reconciles a GossipRing that no ring uses. A ring with the same name may exist but use another GossipRing. In that
+   * case, `used` is that ring.
    */
   async #reconcileUnused(
     object: RingObject,
@@ -363,8 +364,8 @@ export class Leader {
             : 'No selected pod in this namespace belongs to a ring with this name.',
           used === undefined,
         );
-    // A ring is suspended, and has no fences, while a gateway of an earlier release that does not recognise it is
-    // running. Its members gossip without fences in the meantime, so clear the stored stage. The ring then starts at
+    // An earlier Ringfence release may not recognise this ring. While any gateway runs such a release, the ring is
+    // suspended and its members gossip without fences. So clear the stored stage, which makes the ring start at
     // `observe` when its fences return.
     const status: RingStatus = isSuspended ? { ...idle, stages: undefined, raisedTo: undefined } : idle;
     const sinceMs = Date.parse(
@@ -394,8 +395,8 @@ export class Leader {
 
   #nodeFacts(node: string, { ring, namespaces }: ListedRing): NodeFacts {
     const { last, isFresh = false, whyUnresponsive } = this.#nodeResults.get(node) ?? {};
-    // A pod in any namespace can claim to be in this ring, and may get a fence while it is still Pending. Ignore such
-    // pods unless they are in one of the ring's namespaces. Both a fence's name and a `waiting` message start with the
+    // A pod in any namespace can claim to be in this ring, and may get a fence while it is still Pending. So count only
+    // pods in the ring's namespaces. `text` is a fence's name or a `waiting` message, both of which start with the
     // pod's `namespace/name`.
     const counts = (text: string): boolean => isRingNamespace(namespaces, text.slice(0, text.indexOf('/')));
     const waiting = last?.report.waiting.filter(({ rings, text }) => rings.includes(ring) && counts(text)) ?? [];

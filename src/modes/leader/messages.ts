@@ -16,8 +16,11 @@ import {
 } from './status.ts';
 
 /**
- * The maximum lengths of lists: reasons that block a stage change, foreign members, addresses outside the ring, and
- * cluster labels of rejected joins.
+ * The maximum number of entries in each list of a report:
+ * - `against`: reasons that block a stage change.
+ * - `foreigners`: foreign members.
+ * - `outsiders`: addresses outside the ring.
+ * - `refusedLabels`: cluster labels of rejected joins.
  */
 export const LISTED_MAX = { against: 5, foreigners: 1_000, outsiders: 256, refusedLabels: 4 } as const;
 
@@ -34,21 +37,21 @@ const rosterFence = z.object({
   label: z.string(),
   member: z.string().nullable(),
   /**
-   * The address and port that the app advertises. Omitted if the app advertises the address at which its fence is
-   * listed.
+   * The address and port that the app advertises. Omitted in the usual case, in which the app advertises the address
+   * that DNS or the API server lists for it.
    */
   advertises: z.string().optional(),
   /** The cluster label that the app was found to use, in hex. Empty if the app uses none. */
   appLabel: z.string().max(510).optional(),
   /**
-   * The cluster labels, in hex, of the joins from the ring's own pods that this fence has rejected. After a rejected
-   * join, the joining app may send nothing more. This field may then be the only way for the fence in the joining app's
-   * pod to learn which label its app uses.
+   * The cluster labels, in hex, of joins that this fence has rejected although they came from the ring's own pods. An
+   * app may send nothing more after its join is rejected. This field may then be the only way for that app's own fence
+   * to learn which label the app uses.
    */
   refusedLabels: z.array(z.string().max(510)).max(LISTED_MAX.refusedLabels).optional(),
   stage,
   starting: z.boolean(),
-  /** Set if the app receives no gossip from any of the listed members. */
+  /** Set if the app receives no gossip from any of the members that DNS or the API server lists for the ring. */
   isAppAlone: z.boolean().optional(),
   /** Set if the app has never opened the gossip port. */
   isUnused: z.boolean().optional(),
@@ -86,7 +89,7 @@ const reportedFence = rosterFence.extend({
   /** The second cluster label that the fence accepts during a label change, in hex. */
   secondLabel: z.string().optional(),
   isLabelShared: z.boolean().optional(),
-  /** Whether the fence has gossip encryption keys. */
+  /** Whether the fence has any of the keys that encrypt gossip. */
   hasKeys: z.boolean().optional(),
   auto: z.boolean(),
   /** The stage configured for this fence alone. Ring-wide stage changes do not move the fence past it. */
@@ -99,12 +102,12 @@ const reportedFence = rosterFence.extend({
   /** Whether it is safe for the fence to advance to its next stage. */
   isSafe: z.boolean(),
   /**
-   * Set if advancing looks safe, but only according to stale responses from peers. The fence queries its peers again
-   * once the ring's target stage is above its current stage. While this is set, `isSafe` is false, because a leader of
-   * an earlier Ringfence release does not know this field and would advance the ring.
+   * Set if the next stage looks safe, but the fence's information from its peers is out of date. The fence queries its
+   * peers again once the ring's target stage is higher than the fence's own stage. While this field is set, `isSafe` is
+   * false. Otherwise a leader that runs an earlier Ringfence release, and ignores this field, would advance the ring.
    */
   needsFreshAnswers: z.boolean().optional(),
-  /** How long advancing must stay safe before the leader does it. */
+  /** How long the change to the next stage must remain safe before the leader applies it. */
   settleMs: z.number(),
 });
 export type ReportedFence = z.output<typeof reportedFence>;
@@ -139,9 +142,10 @@ const reportedRing = z.object({
   /** The addresses of alive members that are not on the allowlist. Omitted while no fence knows the members. */
   unadmitted: z.array(z.string()).optional(),
   /**
-   * `needsListing` is set if a peer needs to be on the allowlist even when it has the cluster label. `outsideMembers`
-   * holds the members that are not on the allowlist. It is omitted while those members are unknown, and whenever
-   * `needsListing` is set.
+   * `needsListing` is set if a peer must be on the allowlist even when it sends the cluster label.
+   *
+   * `outsideMembers` lists the members that are not on the allowlist. The list is omitted if those members are not
+   * known, or if `needsListing` is set.
    */
   needsListing: z.boolean().optional(),
   outsideMembers: z.array(z.string().max(64)).optional(),
@@ -153,9 +157,11 @@ const reportedRing = z.object({
    */
   unfencedMembers: z.array(z.string()).optional(),
   /**
-   * Whether the leader may lower the ring's stage to let a member without a fence back in. That requires that there is
-   * no sign of a merge, that the fences allow only the ring's pods, and that the leader controls every running fence of
-   * the alive members.
+   * Whether the leader may lower the ring's stage, so that a member without a fence can rejoin. All of these must be
+   * true:
+   * - There is no sign of a merge.
+   * - The fences allow only the ring's pods.
+   * - The leader controls every running fence that belongs to an alive member.
    */
   canGoBack: z.boolean().optional(),
   /**
@@ -163,7 +169,10 @@ const reportedRing = z.object({
    * fences).
    */
   otherStages: z.array(stage),
-  /** The next stage change for the fences that have the lowest stage on this node. */
+  /**
+   * The next stage change on this node. If the ring's fences here are at different stages, it describes those at the
+   * lowest stage.
+   */
   next: z
     .object({
       to: stage,
@@ -173,8 +182,8 @@ const reportedRing = z.object({
       objections: objectionsSchema,
       againstTotal: z.number(),
       /**
-       * The remaining wait, if nothing but time blocks the stage change on this node. Earlier Ringfence releases omit
-       * this field.
+       * The time left until the stage change can go ahead on this node. Set only if there is no other obstacle. Earlier
+       * Ringfence releases omit this field.
        */
       waitMs: z.number().min(0).optional(),
     })
@@ -186,8 +195,8 @@ export const reportSchema = z.object({
   node: z.string(),
   rings: z.array(reportedRing),
   /**
-   * The pods that are waiting for their fence or for new settings. `text` is escaped. `isOnlyStage` means that the only
-   * pending setting is a stage from an annotation.
+   * The pods that are waiting for their fence or for new settings. `text` is escaped. `isOnlyStage` is set if a pod is
+   * waiting only for the stage in an annotation to take effect.
    */
   waiting: z.array(
     z.object({

@@ -12,8 +12,8 @@ import type { ReportedRing } from './messages.ts';
 import type { RingStatus } from './status.ts';
 
 /**
- * The maximum number of outside members that a status shows. When a user adds some of them to the allowlist, other
- * outside members take their places in the status.
+ * A ring's status shows at most this many members that are not on the allowlist. When a user adds some of them to the
+ * allowlist, the status shows others in their place.
  */
 const OUTSIDE_MEMBERS_MAX = 32;
 /**
@@ -24,9 +24,8 @@ const OBSERVATION_MS = 60_000;
 export type AllowlistStatus = Pick<RingStatus, 'needsListing' | 'outsideMembers'>;
 
 /**
- * Returns the outside members' addresses for one node. These are the addresses that the node's fences allow only
- * because of the cluster label. The result also keeps each address in `recorded` that is still not on the allowlist.
- * Returns undefined while the addresses are unknown.
+ * Returns the member addresses that one node's fences allow only because of the cluster label. The result also keeps
+ * each address in `recorded` that is still not on the allowlist. Returns undefined while the addresses are unknown.
  */
 export function findOutsideMembers(
   fences: readonly FenceState[],
@@ -35,8 +34,9 @@ export function findOutsideMembers(
   const isNotAllowlisted = (address: string): boolean =>
     fences.every(({ adoption }) => !adoption.own.has(address) && adoption.admission.namedBy(address) === undefined);
   const found = new Set(fences.flatMap(memberAddressesOf).filter(isNotAllowlisted));
-  // When a pod stops or moves, the gateway remembers its previous address for a while. Such an address does not count
-  // as an outside member. But if traffic keeps coming from the address, it may now belong to an outside member.
+  // When a pod stops or moves, the gateway remembers its previous address for a while. Do not report that address as a
+  // member that is missing from the allowlist. But if traffic keeps coming from the address, such a member may have
+  // taken it over.
   const previousAddresses = (fences[0]?.env.pods?.at(found) ?? []).filter(
     ({ pod, isPrevious }) => isPrevious || pod.listing !== 'placed',
   );
@@ -63,9 +63,9 @@ function memberAddressesOf(fence: FenceState): readonly string[] {
 }
 
 /**
- * Whether the fence has observed enough traffic to know the members. At `observe`, one full member table is enough. If
- * another member appears later, the fence does not reject it at that stage, and the member blocks the next stage
- * change.
+ * Whether the fence has observed enough traffic to know the members. At `observe`, one full member table is enough,
+ * because the fence does not reject a member that appears later. Such a member only keeps the ring from advancing to
+ * the next stage.
  */
 function hasObservedEnough({ adoption: { machine, evidence }, context }: FenceState): boolean {
   const { tableMs, watchedSinceMs } = evidence.situation();
@@ -77,7 +77,7 @@ export interface AllowlistFacts {
   readonly hasExplicitName: boolean;
   readonly before: AllowlistStatus | undefined;
   readonly reports: readonly Pick<ReportedRing, 'needsListing' | 'outsideMembers'>[];
-  /** Whether every node responded in this round. */
+  /** Whether every node responded to the leader's latest request for reports. */
   readonly isComplete: boolean;
   /** The addresses of all pods that were explicitly selected for any ring. */
   readonly selectedAddresses?: ReadonlySet<string> | undefined;
@@ -91,8 +91,9 @@ export function decideAllowlistStatus({
   selectedAddresses,
 }: AllowlistFacts): AllowlistStatus {
   if (hasExplicitName) return {};
-  // Check the reports as well as the previous status. If someone has deleted the GossipRing, the fences still report
-  // `needsListing`.
+  // `needsListing` means that a peer must be on the allowlist even if it has the cluster label. Look for it in the
+  // fences' reports as well as in the previous status, because the fences still report it after someone has deleted the
+  // GossipRing.
   if (before?.needsListing || reports.some(({ needsListing }) => needsListing)) return { needsListing: true };
   const isKnown =
     isComplete && reports.length > 0 && reports.every(({ outsideMembers }) => outsideMembers !== undefined);

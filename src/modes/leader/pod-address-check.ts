@@ -1,10 +1,10 @@
 /**
- * Asks the gateway on a pod's node whether the pod has a given address. The check works without a leader, because it is
- * needed after power cuts.
+ * Asks the gateway on a pod's node whether the pod has a given address. The check is needed after power cuts, so it
+ * does not depend on the leader.
  *
- * The API server may not list a new pod yet. In that case, the gateway on the pod's node can confirm the pod to the
- * other gateways for up to a minute. If the pod is deleted during that minute, its address stays allowed for the rest
- * of it.
+ * The API server may not list a new pod yet. In that case, the gateway on the pod's node can confirm the pod's address
+ * to the other gateways for up to a minute. If the pod is deleted during that minute, its address stays allowed until
+ * the minute is over.
  */
 
 import { type Clock, timeoutSignal } from '../../base/process/clock.ts';

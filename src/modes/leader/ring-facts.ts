@@ -14,23 +14,30 @@ export interface NodeFacts extends FleetStepFields {
   /** Undefined if the node has no fence in the ring, or is unresponsive. */
   readonly report: ReportedRing | undefined;
   /**
-   * A message for each of the ring's pods on this node that is waiting for its fence. The next stage change has not
-   * been checked for these pods.
+   * One message for each pod of the ring that is waiting for its fence on this node. Nothing has checked yet whether
+   * the next stage is safe for these pods.
    */
   readonly waiting: readonly string[];
   /** The number of pods in `waiting` that have no fence because another program intercepts their gossip port. */
   readonly interceptedPods?: number;
   /**
-   * The entries of `waiting` for pods that already have a fence, and are waiting only for a stage from an annotation.
+   * The entries of `waiting` for pods that already have a fence. Each of these pods is waiting only because its
+   * annotation asks for a stage that is not safe yet.
    */
   readonly waitingForStage?: readonly string[];
-  /** What the node's kernel lacks for the rules of the waiting pods, and how to fix it. Escaped. */
+  /**
+   * Set if the node's kernel lacks a feature that the nftables rules for the pods in `waiting` need. The escaped text
+   * names the feature and says how to fix the problem.
+   */
   readonly kernelProblem?: string | undefined;
   /** Whether none of the ring's pods on this node listens on the gossip port. */
   readonly isIdle?: boolean | undefined;
-  /** Whether the node's gateway responded in this round. If not, `report` is from an earlier round. */
+  /** Whether the node's gateway responded to the leader's latest poll. If not, `report` is from an earlier poll. */
   readonly isFresh: boolean;
-  /** The reason, escaped, if the node has been unresponsive for UNRESPONSIVE_AFTER_MS or has never responded. */
+  /**
+   * Why the node does not respond, as escaped text. Set only if the node has been unresponsive for
+   * UNRESPONSIVE_AFTER_MS, or has never responded.
+   */
   readonly whyUnresponsive: string | undefined;
 }
 
@@ -51,7 +58,10 @@ export interface RingFacts {
   readonly podStages: TargetStageFacts['podStages'];
   /** Findings about the gateways themselves. */
   readonly gatewayProblems?: readonly Finding[];
-  /** Whether all the ring's pods have opted out of a gateway's fence. */
+  /**
+   * Whether every pod of the ring has opted out of getting a fence from a gateway, by an annotation or by having a
+   * sidecar.
+   */
   readonly hasOptedOut?: boolean;
   /**
    * Set if one of the ring's pods may already belong to another ring. The escaped text starts with the pod's name and

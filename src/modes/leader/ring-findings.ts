@@ -30,8 +30,8 @@ export function assessRing(
   const cutOff = cutOffOverNodes(reports);
   const verdicts = [
     ...cutOff.map((one) => headlineOf([one])),
-    // If several verdicts are equally bad, the first one wins. Put the node with the lowest stage first, because a ring
-    // is only as well protected as its fence with the lowest stage.
+    // Each node reports a verdict, which summarises the ring's health. If several verdicts are equally bad, the first
+    // one wins. A ring is only as well protected as its weakest fence, so put the node with the lowest stage first.
     ...withoutIdleNodes(reports)
       .toSorted((a, b) => lowestIndex(a) - lowestIndex(b))
       .map(({ verdict }) => verdict),
@@ -68,8 +68,9 @@ export function assessRing(
       ),
     ...gatewayProblems,
   ]);
-  // Keep the `isolated` finding only if the worst verdict also says that the ring is isolated. A worse verdict may come
-  // from a gateway of an earlier Ringfence release, which reports a verdict but no findings.
+  // A gateway of an earlier Ringfence release reports only a health summary (`verdict`), without findings. That summary
+  // may contradict another node's `isolated` finding. So keep the finding only if the worst summary also says that the
+  // ring is isolated.
   return {
     verdict: { ...worst, text },
     findings: findings.filter(({ code }) => code !== 'isolated' || worst.kind === 'own'),

@@ -17,7 +17,10 @@ import { nameList } from '../../report/findings/words.ts';
 import type { ReportedFence } from './messages.ts';
 import { type RingStatus, readStatus } from './status.ts';
 
-/** The maximum number of app labels in a status. A ring has two during a rolling update. */
+/**
+ * A GossipRing's status lists the cluster labels that the apps set themselves, up to this many. A ring has two during a
+ * rolling update.
+ */
 const APP_LABELS_MAX = 4;
 
 type LabelFence = Pick<
@@ -71,9 +74,9 @@ export function decideLabel(facts: LabelFacts): { readonly status: LabelStatus; 
   const before: LabelStatus = facts.before ?? (first === undefined ? {} : wireLabelsOf(first));
   const current = { label: before.label ?? ring, second: before.secondLabel };
   const { label, second } = nextLabels(facts, current);
-  // Once the label is marked as shared with another ring, the label alone no longer allows a peer. Marking it would
-  // therefore cut off members that are allowed only by the label. At `observe` the mark is harmless: such members are
-  // not cut off, and block the next stage change instead.
+  // When `isLabelShared` is set, fences stop allowing a peer just because it sends the cluster label. Setting it would
+  // therefore cut off any member that is allowed only by the label. At `observe` it is always safe to set: such members
+  // are not cut off, and block the next stage change instead.
   const isSafeToMarkShared = before.isLabelShared || isObserving(facts) || allowedOnlyByLabel?.length === 0;
   const isShared =
     othersWith(label).length > 0 ? isSafeToMarkShared : second !== undefined && before.isLabelShared === true;
@@ -110,9 +113,10 @@ function nextLabels(facts: LabelFacts, current: WireLabels): WireLabels {
 
 /**
  * Whether the fence would keep its stage if the gateway replaced it. A fence keeps its stage unless its pod's
- * annotation (`ownStage`) specifies a lower one. Gateways of earlier Ringfence releases report neither `ownStage` nor
- * `isRaised`. So if `isRaised` is missing, require the fence's stage to equal every stage in `configuredStages`
- * instead.
+ * annotation (`ownStage`) specifies a lower one.
+ *
+ * Older gateways do not report `ownStage`. They can be recognised because they omit `isRaised` too. For their fences,
+ * the result is true only if every stage in `configuredStages` equals the current stage.
  */
 function keepsStage({ stage, ownStage = stage, isRaised }: LabelFence, configuredStages: readonly Stage[]): boolean {
   return isRaised === undefined ? configuredStages.every((one) => one === stage) : !isBelow(ownStage, stage);
@@ -127,8 +131,9 @@ function wantedLabel({ ring, hasExplicitName, fences }: LabelFacts): string | un
 }
 
 /**
- * Whether this fence can change its cluster label above `observe`. A fence with encryption keys cannot. An encrypted
- * frame is bound to its label, and the fence decrypts its peers' frames only with the ring's label.
+ * Whether this fence can change its cluster label while it is at `accept` or higher. A fence with encryption keys
+ * cannot. Decrypting a frame requires the label that the sender used, and the fence tries only the ring's current
+ * label.
  */
 function mayChangeLabel({ starting, isUnused, appLabel, hasKeys }: LabelFence): boolean {
   return isUnused === true || (!starting && appLabel !== undefined && !hasKeys);
@@ -174,9 +179,9 @@ function sharedLabelProblem(
 }
 
 /**
- * Returns a function that finds the rings other than `ring` that use a cluster label. A shared label matters most when
- * nodes reboot, because one ring's addresses are then reused by another. The nodes' reports are missing at exactly that
- * time, so this reads the labels from the GossipRings instead.
+ * Returns a function that finds the rings other than `ring` that use a given cluster label. Sharing a label is most
+ * dangerous when nodes reboot, because one ring then reuses the addresses of another. But rebooting nodes send no
+ * reports. So the function reads the labels from the GossipRings, and not from the nodes' reports.
  */
 export function labelUsers(objects: readonly RingObject[]): (ring: string, label: string) => readonly string[] {
   const rows = objects.map(({ name, status }) => {

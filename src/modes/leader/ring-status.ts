@@ -43,9 +43,11 @@ const UNSURE = ['Unsure', 'Unknown'] as const;
 export function ringStatusOf(facts: RingFacts): {
   readonly status: RingStatus;
   readonly settling: Settling | undefined;
-  /** Whether some fences do not use the cluster labels in the status yet. */
+  /** Whether some fences have yet to switch to the cluster labels that the status specifies. */
   readonly isRelabelling: boolean;
-  /** A digest of what the status's messages mean. The digest ignores the counts and durations in the messages. */
+  /**
+   * A digest that changes when the status's messages change in meaning. It ignores the counts and durations in them.
+   */
   readonly messageDigest: string;
 } {
   const { nowMs, nodes, before, rawSpec } = facts;
@@ -53,9 +55,9 @@ export function ringStatusOf(facts: RingFacts): {
   const manualStep = manualStepOf(facts);
   const fences = nodes.flatMap((node) => reportedFencesOf(node, manualStep));
   const settings = digestOf(rawSpec);
-  // A pod that is waiting for its fence or for new settings blocks the ring's next stage change. The exception is a pod
-  // that is only waiting until the stage in its annotation is safe, because that stage may become safe only after the
-  // ring changes its stage or cluster label.
+  // A pod that is waiting for its fence or for new settings blocks the ring's next stage change. There is one
+  // exception. A pod's annotation may ask for a stage that is not safe yet. That stage may become safe only after the
+  // ring changes its stage or cluster label. So a pod that waits only for that stage does not block the ring.
   const blocking = nodes.flatMap((node) => node.waiting.filter((text) => !node.waitingForStage?.includes(text)));
   const waiting = [...blocking, ...unreportedAnnotations(facts, fences)];
   const isComplete =
@@ -96,8 +98,8 @@ export function ringStatusOf(facts: RingFacts): {
   });
   // While no fence knows its stage, for example after a power cut of all nodes, the status keeps the previous stages.
   const isKnown = fences.some(({ starting }) => !starting);
-  // If a service mesh intercepts every pod's gossip port, the ring gossips without fences. The status must then drop
-  // the previous stages, because a new fence would start at one of them and cut its member off.
+  // If a service mesh intercepts every pod's gossip port, the ring gossips without fences. The status must then forget
+  // the ring's previous stages. Otherwise a new fence would start at a previous stage, and cut its member off.
   const portsTaken = nodes.reduce((sum, node) => sum + (node.interceptedPods ?? 0), 0);
   const isUnfenced = portsTaken > 0 && portsTaken >= facts.pods;
   const stages = isKnown || isUnfenced ? [...decision.stages] : (before?.stages ?? []);
@@ -170,8 +172,9 @@ export function ringStatusOf(facts: RingFacts): {
 
 function manualStepOf({ nodes, before }: RingFacts): FleetStep | undefined {
   const started = nodes.flatMap(({ report }) => report?.fences ?? []).filter(({ starting }) => !starting);
-  // A `--fleet` command that lowered the stage ends once all fences are above that stage. That cannot be decided while
-  // a node is still opening its fences, because its gateway may have stored the lowered stage for them.
+  // A `--fleet` command that lowered the stage stops applying once all fences are above the lowered stage. The leader
+  // cannot check this while a node is still starting its fences, because that node's gateway may have stored the
+  // lowered stage for those fences.
   const isOpening = ({ report, waiting }: NodeFacts) =>
     waiting.length > 0 && !report?.fences.some(({ starting }) => !starting);
   const isComplete = nodes.every((node) => node.isFresh && !isOpening(node));
@@ -180,9 +183,9 @@ function manualStepOf({ nodes, before }: RingFacts): FleetStep | undefined {
 }
 
 /**
- * Returns the node's fences. `isHeld` marks a fence that a user has lowered manually. If a later `--fleet` command has
- * withdrawn the lowering but the node does not know that yet, this function clears `isHeld`. The node's gateway will do
- * the same once it learns of the withdrawal.
+ * Returns the node's fences. `isHeld` marks a fence whose stage a user has lowered manually. A later `--fleet` command
+ * may have cancelled that manual change without the node knowing yet. In that case this function clears `isHeld`. The
+ * node's gateway will do the same once it learns of the later command.
  */
 function reportedFencesOf(node: NodeFacts, manualStep: FleetStep | undefined): ReportedRing['fences'] {
   const fences = node.report?.fences ?? [];
@@ -200,8 +203,8 @@ function unresponsiveStageOf({ nodes, podStages, spec }: RingFacts, fences: Repo
 }
 
 /**
- * Returns the addresses of members that are allowed only by the cluster label. Pods of other rings are excluded,
- * because they may be the result of a merge.
+ * Returns the addresses of members that are allowed only because they send the cluster label. Pods of other rings are
+ * excluded, because such pods may have entered this ring through a merge.
  */
 function allowedOnlyByLabel(
   { selectedAddresses }: RingFacts,
@@ -213,19 +216,20 @@ function allowedOnlyByLabel(
 }
 
 /**
- * Returns the names and addresses of the foreign members in a report. A gateway of an earlier Ringfence release reports
- * an unfenced foreign member only as an address that is in `outsiders` but not in `unadmitted`. It reports an
- * allowlisted member outside the ring's pods in the same way, so that member counts as foreign until the gateway is
- * upgraded.
+ * Returns the names and addresses of the foreign members in a report. Gateways of earlier Ringfence releases do not
+ * report `foreignAddresses`. In their reports, an unfenced foreign member appears only as an address that is in
+ * `outsiders` but not in `unadmitted`. An allowlisted member that is not one of the ring's pods appears in the same
+ * way. So that member also counts as foreign until the gateway is upgraded.
  */
 function foreignMembersOf({ foreigners, foreignAddresses, outsiders, unadmitted }: ReportedRing): readonly string[] {
   return [...foreigners, ...(foreignAddresses ?? outsiders.filter((address) => !unadmitted?.includes(address)))];
 }
 
 /**
- * Returns a blocking reason if the next stage change could separate pods that gossip together on purpose. They are
- * either the pods of two Helm releases, or pods that may already belong to another ring (`doubt`). Separating them
- * requires a user's decision: a stage in the spec, or an explicit `quarantine: true`.
+ * Returns a reason to block the next stage change if the change could separate pods that gossip together on purpose.
+ * This can happen if the pods belong to two Helm releases, or if some pods may already belong to another ring
+ * (`doubt`). A user must decide to separate them, by setting a stage in the spec or by explicitly setting `quarantine:
+ * true`.
  */
 function unconfirmedSeparation({ spec, doubt }: RingFacts, reports: readonly ReportedRing[]): readonly string[] {
   const to = stageAbove(highestOf(reports.flatMap(({ fences }) => fences.map(({ stage }) => stage))) ?? 'observe');
@@ -261,8 +265,8 @@ const KEPT_WITHOUT_PODS: readonly (keyof RingStatus)[] = [
 ];
 
 /**
- * Returns the status of a GossipRing that represents no ring. With `keepsSettings`, its settings and stage are
- * preserved for when the ring's pods return.
+ * Returns the status of an unused GossipRing: either its ring has no pods, or it duplicates another GossipRing. If
+ * `keepsSettings` is true, the status keeps the settings and stage for when the ring's pods return.
  */
 export function unusedStatusOf(
   facts: StatusContext,
@@ -288,8 +292,8 @@ function baseStatusOf({ wallMs, installation, generation, before }: StatusContex
 }
 
 /**
- * Returns the most important of the nodes' summaries of rejected traffic. A summary of traffic that passed, but would
- * be rejected, takes precedence over a summary of traffic that was really rejected.
+ * Each node reports a summary of rejected traffic. Returns the most important summary. Traffic that passed but would be
+ * rejected at a higher stage is more important than traffic that was really rejected.
  */
 function rejectionSummaryOf(reports: readonly ReportedRing[]): RingStatus['knocks'] {
   const [worst] = ['let_in', 'rejected'].flatMap(
@@ -298,7 +302,10 @@ function rejectionSummaryOf(reports: readonly ReportedRing[]): RingStatus['knock
   return worst && { ...worst, head: truncateMessage(worst.head), text: truncateMessage(worst.text) };
 }
 
-/** Returns `status.next`. `missing` has a message for each node or pod whose evidence is missing. */
+/**
+ * Returns `status.next`, which describes the ring's next stage change. `missing` has a message for each node or pod
+ * about which the leader lacks the information to evaluate that change.
+ */
 function nextOf(
   { stages, lowestMovableStage = stages[0], isSafe }: StepDecision,
   reports: readonly ReportedRing[],
@@ -331,8 +338,8 @@ function nextOf(
 }
 
 /**
- * Returns how long the ring must still wait for its next stage change. Undefined if any node needs more than the
- * passing of time.
+ * Returns how long the ring must still wait for its next stage change. Undefined if any node has a problem that waiting
+ * alone does not solve.
  */
 function waitOverNodes(reports: readonly ReportedRing[], next: RingStatus['next']): number | undefined {
   const steps = reports.flatMap((report) => report.next ?? []);
@@ -362,8 +369,9 @@ function conditionsOf(
   const stalled = effects.find(({ effect }) => effect === 'stalled');
   const reconciling = stalled === undefined ? progress : undefined;
   const hasProblems = isolation.status === 'False' || effects.length > 0 || decision.stages.length === 0;
-  // Choose the reason why the ring is not Ready. A member that is cut off comes first. Any other verdict comes last,
-  // because the Isolated condition already shows it.
+  // Choose the reason why the ring is not Ready. A cut-off member takes precedence over all other reasons. Any other
+  // isolation verdict is used only if there is no other reason, because the Isolated condition already shows that
+  // verdict.
   const cutOff = findings[0]?.code === 'cut_off' ? isolation : undefined;
   const unready =
     cutOff ??

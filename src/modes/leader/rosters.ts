@@ -8,8 +8,8 @@ import type { Roster, RosterFence } from './messages.ts';
 import { digestOf } from './status.ts';
 
 /**
- * Only fences from fresh reports are listed. A node that has just missed a request may have lost power, and its
- * addresses may be reused.
+ * Lists a node's fences only if its gateway answered the leader's latest request. A node that did not answer may have
+ * lost power, and its addresses may be reused.
  */
 export function rostersOf(answers: ReadonlyMap<string, NodeResult>): ReadonlyMap<string, DigestedRoster> {
   const parts = [...answers]
@@ -28,8 +28,8 @@ export function rostersOf(answers: ReadonlyMap<string, NodeResult>): ReadonlyMap
   );
   const rosters = new Map<string, DigestedRoster>();
   for (const [ring, nodes] of groupBy(parts, (part) => part.ring)) {
-    // Some members are not among the ring's pods. Include their fences too, because a fence shows which ring its member
-    // belongs to.
+    // Gossip may contain members that are not among the pods selected for this ring. Include their fences too, because
+    // a fence shows which ring its member belongs to.
     const outside = [...new Set(nodes.flatMap(({ outsiders }) => outsiders))].sort();
     const fences = [...nodes.flatMap((node) => node.fences), ...outside.flatMap((one) => byAddress.get(one) ?? [])];
     const roster: Roster = { fences: [...new Set(fences)], gateways: nodes.map(({ gateway }) => gateway) };

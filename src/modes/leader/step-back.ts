@@ -13,8 +13,8 @@ import type { RingStatus } from './status.ts';
 export const STEP_BACK_STAGE = 'accept' satisfies Stage;
 
 /**
- * Returns the value of `status.wentBack`. It stays set until the ring is back at `enforce`, or a user has chosen a
- * stage.
+ * Returns the value of `status.wentBack`, which records that `auto` lowered the ring's stage. The field stays set until
+ * the ring is back at `enforce`, or a user has chosen a stage.
  */
 export function decideStepBack({
   nodes,
@@ -31,21 +31,21 @@ export function decideStepBack({
   if (isAbove && isAllowed && members.length > 0) return { members: nameList(members), isUnderWay: true };
   const isBackAtEnforce = stages.length > 0 && stages.every((stage) => stage === 'enforce');
   if (wentBack === undefined || isBackAtEnforce) return undefined;
-  // The lowering is in progress as long as a fence is above STEP_BACK_STAGE. Ignore fences that a pod annotation pins
-  // to a higher stage. They are never lowered, so waiting for them would keep the ring from ever advancing again.
+  // The ring is still being lowered as long as a fence is above STEP_BACK_STAGE. Ignore fences that a pod annotation
+  // pins to a higher stage. They are never lowered, so waiting for them would keep the ring from ever advancing again.
   const isDue = reports.some(({ fences }) =>
     fences.some((fence) => !fence.starting && isBelow(STEP_BACK_STAGE, fence.stage) && !isPinned(fence)),
   );
-  // The lowering also stays in progress while any gateway is down. Otherwise that gateway's fences would come back at
-  // their previous stage.
+  // The change to the lower stage also counts as unfinished while any gateway is down. Otherwise that gateway's fences
+  // would come back at their previous stage.
   const isUnderWay = wentBack.isUnderWay && (isDue || nodes.some(({ isFresh }) => !isFresh));
   return { members: wentBack.members, ...(isUnderWay && { isUnderWay }) };
 }
 
 /**
  * Whether a node's report allows `auto` to lower the stage. A gateway of an earlier Ringfence release does not report
- * `canGoBack`, which counts as a no. Lowering the stage would not help there, because such a gateway does not retry the
- * join of the member that was cut off.
+ * `canGoBack`, so its report never allows this. Such a gateway does not retry the failed join of a member that was cut
+ * off, so a lower stage would not help.
  */
 function allowsStepBack({ canGoBack = false, fences, hasAlarms, findings = [] }: ReportedRing): boolean {
   const mayBeMerged = findings.some(
@@ -60,8 +60,8 @@ function isPinned(fence: ReportedFence): boolean {
 }
 
 /**
- * Returns the stage below which `auto` must not lower this fence. The pod annotation `auto` sets `ownStage` to
- * `enforce`, but does not pin the fence there.
+ * Returns the stage below which the leader must not automatically lower this fence. If the pod's stage annotation is
+ * `auto`, `ownStage` is `enforce`, but the fence is not pinned to that stage.
  */
 export function pinnedStage({ auto, ownStage }: Pick<ReportedFence, 'auto' | 'ownStage'>): Stage | undefined {
   return auto ? undefined : ownStage;

@@ -31,11 +31,14 @@ export interface StepFacts extends Pick<TargetStageFacts, 'specStage' | 'podStag
    */
   readonly otherStages: readonly Stage[];
   /**
-   * The highest stage that a fence on an unresponsive node may have because of its pod's annotation. Such a fence
-   * returns at its annotated stage, so the ring must not be lowered more than one stage below it.
+   * The highest stage in the annotations of the pods on unresponsive nodes. When such a node recovers, its fences may
+   * run at their annotated stage. So the ring must not be lowered more than one stage below this one.
    */
   readonly unresponsiveStage?: Stage | undefined;
-  /** Whether every node of the ring responded in this round, with a report based on the ring's current settings. */
+  /**
+   * Whether all of the ring's nodes responded to the leader's latest poll, and all reports reflect the ring's current
+   * settings.
+   */
   readonly isComplete: boolean;
   readonly before: (Pick<RingStatus, 'step' | 'heldAt'> & TargetStageFacts['before']) | undefined;
   readonly settling: Settling | undefined;
@@ -47,19 +50,22 @@ export interface StepDecision {
   /** The stages of the ring's fences, lowest first. */
   readonly stages: readonly Stage[];
   /**
-   * The highest stage among the fences that the leader does not lower with the ring. Those are the fences that do not
-   * follow the leader (`otherStages`), and those with a stage configured for them alone (`ownStage`).
+   * The highest stage among the fences that stay where they are when the leader lowers the ring. A fence stays if it
+   * does not follow the leader (`otherStages`), or if it has an individually configured stage (`ownStage`).
    */
   readonly highestOther: Stage | undefined;
   readonly target: TargetStage | undefined;
   /** The lowest stage of the fences that a step up would move. */
   readonly lowestMovableStage: Stage | undefined;
-  /** Whether it is safe to advance the fences at `lowestMovableStage`, or at the lowest stage if that is undefined. */
+  /**
+   * Whether it is safe to advance the fences at `lowestMovableStage`. If `lowestMovableStage` is undefined, this refers
+   * to the fences at the ring's lowest stage.
+   */
   readonly isSafe: boolean;
   readonly heldAt: Stage | undefined;
   readonly step: Step | undefined;
   readonly settling: Settling | undefined;
-  /** How long the step must stay safe before it is taken. Set together with `settling`. */
+  /** How long the safety checks must keep passing before the ring advances. Set together with `settling`. */
   readonly settleMs?: number;
 }
 
@@ -77,17 +83,18 @@ export function decideStep(facts: StepFacts): StepDecision {
   const behind = (lowestMovableStage === undefined ? fences : movable).filter(
     ({ stage }) => stage === (lowestMovableStage ?? lowest),
   );
-  // Choose the fences whose safety checks decide the step. Normally these are the fences that would move, except those
-  // whose app has never opened the gossip port. But all the other fences may still be starting, for example in a ring
-  // where only one pod gossips. In that case, use the checks of those starting fences.
+  // Choose the fences whose safety checks decide whether the ring advances. Normally these are the fences that would
+  // advance. A fence is excluded if its app has never opened the gossip port. Sometimes every fence whose app has
+  // opened the port is still `starting`, for example in a ring where only one pod gossips. In that case, use the checks
+  // of those fences.
   const evidenceFences = fences.some(isInUse) ? behind.filter(isInUse) : facts.fences.filter(isInUse);
   const isSafe =
     isComplete &&
     behind.length > 0 &&
     facts.fences.some(isInUse) &&
     evidenceFences.every((fence) => fence.isSafe || fence.needsFreshAnswers);
-  // The ring is normally not lowered more than one stage below a fence on an unresponsive node. But when `auto` lowers
-  // the stage to reconnect a member, it ignores that fence, because the node may never return.
+  // Normally the ring must stay within one stage of the fences on unresponsive nodes. But when `auto` lowers the ring
+  // to reconnect a member, it ignores those fences, because their nodes may never recover.
   const unresponsiveStage = facts.stepBackTo === undefined ? facts.unresponsiveStage : undefined;
   const highestOther = highestOf([
     ...facts.otherStages,
@@ -121,8 +128,9 @@ export function decideStep(facts: StepFacts): StepDecision {
     return decided();
   const to = stageAbove(lowestMovableStage) as Stage;
   const settling = recordSafeCheck(facts.settling, to, nowMs);
-  // The step to an explicitly configured stage is taken as soon as it is safe, with no settling time. It is the user's
-  // decision, like a manual stage change.
+  // Normally the safety checks must keep passing for `settleMs` before the ring advances. An explicitly configured
+  // stage is the user's decision, like a manual stage change. So the ring advances to that stage as soon as the checks
+  // pass.
   const waitMs = to === target.configured?.stage ? 0 : Math.max(0, ...evidenceFences.map(({ settleMs }) => settleMs));
   const isFresh = !evidenceFences.some(({ needsFreshAnswers }) => needsFreshAnswers);
   if (isFresh && settling.safeMs >= waitMs) return decided({ from: lowestMovableStage, to });
@@ -138,9 +146,9 @@ function isInUse({ isUnused }: StepFence): boolean {
 }
 
 /**
- * Returns the fences that a step up would move, which excludes fences that have reached their `ownStage`. A fence whose
- * app does not gossip must not cause a step by itself. So the result is empty if only such fences could move, while
- * other fences have apps that gossip.
+ * Returns the fences that would move if the ring advanced. A fence does not move beyond its individually configured
+ * stage (`ownStage`). Fences whose apps do not gossip must not make the ring advance on their own. So if only such
+ * fences could move, the result is empty, unless no app in the ring gossips.
  */
 function movableAmong(fences: readonly StepFence[]): readonly StepFence[] {
   const free = fences.filter(({ stage, ownStage }) => ownStage === undefined || isBelow(stage, ownStage));
@@ -153,8 +161,8 @@ function capTarget(target: TargetStage | undefined, limit: Stage | undefined): T
 }
 
 /**
- * Whether the fence still has to take the step. A fence that translates cluster labels cannot go below its `floor`,
- * which is its lowest possible stage.
+ * Whether the fence has yet to apply this stage change. A fence cannot go below `floor`, its lowest possible stage.
+ * This limit affects fences that translate between cluster labels.
  */
 export function needsStep(
   { from, to, closesGap }: Step,
@@ -167,8 +175,9 @@ export function needsStep(
 /**
  * Members are cut off when fences are two or more stages apart. Returns a step that closes such a gap.
  *
- * The step raises the lower fences if `limit` allows the new stage, and either the ring had already reached that stage
- * or a user has forced it. Otherwise the step lowers the higher fences, which needs no safety check.
+ * The step raises the lower fences if two conditions hold. First, the new stage must not be above `limit`. Second, the
+ * ring must have reached that stage before, or a user must have forced it. Otherwise the step lowers the higher fences,
+ * which needs no safety check.
  */
 function closeGap(
   { fences, otherStages, before }: StepFacts,
@@ -192,8 +201,8 @@ function closeGap(
 }
 
 /**
- * Returns the previously decided step, unless the target stage now contradicts it. `closesGap` is dropped, because
- * every round checks again whether the ring's fences are two stages apart.
+ * Returns the stage change that was decided earlier, unless it conflicts with the current target stage. The `closesGap`
+ * flag is removed, because the leader checks for a gap of two stages afresh each time it decides.
  */
 function pendingStep(step: Step | undefined, target: TargetStage | undefined): Step | undefined {
   if (step === undefined) return undefined;
@@ -206,8 +215,8 @@ function pendingStep(step: Step | undefined, target: TargetStage | undefined): S
 }
 
 /**
- * Returns the stage to which the ring was manually lowered. A new `--fleet` command replaces all earlier manual
- * changes.
+ * Returns the stage to which a user has lowered the ring. A new stage command with `--fleet`, which applies to the
+ * whole ring, replaces all earlier manual changes.
  */
 function previousHeldStage({ newCommand, before }: StepFacts): Stage | undefined {
   if (newCommand === undefined) return before?.heldAt;
@@ -215,9 +224,8 @@ function previousHeldStage({ newCommand, before }: StepFacts): Stage | undefined
 }
 
 /**
- * Returns the value of `status.heldAt`: the stage to which a user has manually lowered the ring. That stage still
- * applies after the lowered pods are gone. It applies until the user withdraws the change, or until all fences are at a
- * higher stage.
+ * Returns the value of `status.heldAt`: the stage to which a user has manually lowered the ring. This limit outlasts
+ * the pods that were lowered. It ends when the user cancels it, or when all fences are at a higher stage.
  */
 function heldStageOf(
   fences: readonly StepFence[],

@@ -9,7 +9,7 @@ import type { ReportedFence } from './messages.ts';
 import type { RingStatus } from './status.ts';
 
 export interface TargetStageFacts {
-  /** The stage in the accepted spec. */
+  /** The stage in the GossipRing's spec, if that spec was accepted. */
   readonly specStage: Stage | 'auto' | undefined;
   /** The stage that the chart's values or the annotations configure for each pod that should have a fence. */
   readonly podStages: readonly (ConfiguredStage | undefined)[];
@@ -24,8 +24,9 @@ export interface TargetStage {
   readonly stage: Stage;
   readonly source: string;
   /**
-   * The leader raises fences to `atLeast` and lowers them to `atMost`. The two values differ after a manual stage
-   * change, because the user may have intended that change for only one gateway.
+   * The leader raises any fence that is below `atLeast`, and lowers any fence that is above `atMost`. Normally the two
+   * are equal. They differ after a user has changed the stage manually, because the user may have meant to change only
+   * one gateway.
    */
   readonly atLeast: Stage;
   readonly atMost: Stage;
@@ -42,10 +43,10 @@ export function targetStageOf(facts: TargetStageFacts): TargetStage | undefined 
   const { fences, heldAt } = facts;
   const configured = configuredStage(facts);
   const configuredEnd = configured && finalStageOf(configured.stage);
-  // A pod with a stage annotation stays at that stage, and fences two stages higher would cut it off. So the ring may
-  // be at most one stage above the lowest annotated stage. If a user has manually raised the pod's fence above its
-  // annotation, the fence's current stage counts instead. A fence that merely started above its annotation is lowered
-  // together with the ring.
+  // A pod with a stage annotation stays at that stage, and fences that are two stages higher would cut it off. So the
+  // ring may be at most one stage above the lowest annotated stage. A pod's fence can be above its annotated stage for
+  // two reasons. If a user raised the fence manually, use the fence's current stage instead of the annotation. If the
+  // fence merely started at the higher stage, it is lowered together with the ring.
   const lowestOwnStage = lowestOf(
     fences.map(({ stage, ownStage, isRaised }) => (isRaised ? ownStage && highestOf([stage, ownStage]) : ownStage)),
   );
@@ -68,20 +69,20 @@ export function targetStageOf(facts: TargetStageFacts): TargetStage | undefined 
   return { stage, source, atLeast: stage, atMost: stage, configured };
 }
 
-/** Returns the final stage that a configured value leads to. */
+/** Returns the stage at which a ring stops advancing. For `auto`, that is `enforce`. */
 export function finalStageOf(stage: Stage | 'auto'): Stage {
   return stage === 'auto' ? 'enforce' : stage;
 }
 
 /**
- * Returns the stage that is configured for the ring. The pods may be configured with different stages. In that case
- * only the source with the highest precedence counts, and its lowest stage wins. Pod annotations set the ring's stage
- * only if every pod has one.
+ * Returns the stage that is configured for the ring. Different pods may get different stages, from the chart's values
+ * or from annotations. In that case, take the configuration source with the highest precedence, and use the lowest
+ * stage that it sets. Pod annotations set the ring's stage only if every pod has one.
  */
 function configuredStage({ specStage, podStages, before }: TargetStageFacts): TargetStage['configured'] {
   if (specStage !== undefined) return { stage: specStage, source: 'spec' };
-  // `podStages` includes a pod only once the pod has an address. Until some pod has one, keep the previously configured
-  // stage.
+  // `podStages` omits pods that have no IP address yet. While no pod has an address, keep the stage that was configured
+  // before.
   if (podStages.length === 0) return before?.configured;
   const general = podStages.filter((podStage) => podStage?.source !== 'pod annotation');
   const all = (general.length > 0 ? general : podStages).filter((podStage) => podStage !== undefined);
@@ -92,8 +93,8 @@ function configuredStage({ specStage, podStages, before }: TargetStageFacts): Ta
 }
 
 /**
- * Returns the value of `status.raisedTo`. A manually raised stage lasts until the configured stage changes. It never
- * overrides the GossipRing's spec.
+ * Returns the value of `status.raisedTo`: the stage to which a user has manually raised the ring. That stage applies
+ * until the configured stage changes. A stage in the GossipRing's spec always takes precedence.
  */
 function raisedStage(
   { fences, heldAt, newCommand, before }: TargetStageFacts,
@@ -104,13 +105,14 @@ function raisedStage(
   const configuredEnd = finalStageOf(configured?.stage ?? 'observe');
   const stages = fences.map(({ stage }) => stage);
   const raised = fences.flatMap(({ stage, isRaised }) => (isRaised ? stage : []));
-  // A change of the configured stage cancels a manual raise. But a node that has not received the new configuration yet
-  // still reports its fences as raised. So record a new raise only if a raised fence is above every stage in the
-  // previous status.
+  // When the configured stage changes, a stage that a user raised manually no longer applies. But a node that has not
+  // received the new configuration yet still reports its fences as manually raised. So treat such a fence as newly
+  // raised only if it is above every stage in the previous status.
   const previousHighest = highestOf(before?.stages ?? []) ?? configuredEnd;
   if (before?.raisedTo === undefined && !raised.some((stage) => isBelow(previousHighest, stage))) return undefined;
-  // A manual raise becomes the target of the whole ring if all fences have reached that stage, or if a new `--fleet`
-  // command asked for it. A fence that missed the command then catches up one stage at a time, with safety checks.
+  // A user may have raised some fences manually. Their stage becomes the target of the whole ring if all fences have
+  // reached it, or if a new `--fleet` command asked for it. A fence that missed the command then catches up one stage
+  // at a time, with safety checks.
   const fleetStage = newCommand?.kind === 'up' ? newCommand.stage : undefined;
   const commonStage = raised.find((stage) => stage === lowestOf(stages) || stage === fleetStage);
   const raisedTo = lowestOf([highestOf([configuredEnd, before?.raisedTo, commonStage]), heldAt]) as Stage;

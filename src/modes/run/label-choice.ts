@@ -20,13 +20,14 @@ export interface Poll {
 /**
  * Returns the cluster label that the local fence, `own`, should use. A fence above `observe` adds its label to traffic,
  * or requires the label. So if any peer is above `observe`, the local fence must use that peer's label. Otherwise the
- * fences vote, and the label changes only if the vote is unanimous. Each fence votes for its app's label, or for its
- * current label if it does not adopt its app's.
+ * fences vote, and the label changes only if the vote is unanimous. A fence that takes its label from its app votes for
+ * the app's label. Any other fence votes for its current label.
  */
 export function chooseLabel(own: Voter, { peers, isComplete }: Poll): string {
   const active = peers.filter(isAboveObserve);
-  // Among the peers above `observe`, prefer those whose label has been confirmed by their own peers. They never change
-  // their label, whereas the others may have started with a guess.
+  // Among the peers above `observe`, prefer those with a confirmed label, which means that the ring's other fences were
+  // seen to use it too. A confirmed peer never changes its label, whereas an unconfirmed peer may have started with a
+  // guess.
   const confirmed = active.filter(({ isLabelConfirmed }) => isLabelConfirmed);
   if (active.length > 0) return mostCommonLabel(confirmed.length > 0 ? confirmed : active, own.label);
   const ownVote = isAboveObserve(own) ? [] : voteOf(own);

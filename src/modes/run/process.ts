@@ -31,8 +31,8 @@ export interface RunningFences {
 }
 
 /**
- * How often a fence's data path is checked. A check opens six sockets and wakes both threads, so it runs less often
- * while the fence is ready.
+ * How often to check that a fence can forward gossip. A check opens six sockets and wakes two threads, so it runs less
+ * often while the fence is ready.
  */
 const CHECK_MS = { notReady: 1_000, ready: 5_000 };
 
@@ -167,8 +167,8 @@ export function logSink(log: Log, clock: Clock, ringOf?: (fence: string) => stri
 const REACHABILITY_FAULTS: ReadonlySet<string> = new Set(['app_unreachable', 'app_reachable']);
 
 /**
- * A data path normally stops within milliseconds. This timeout ensures that a hung data path cannot keep the process
- * from exiting.
+ * The code that forwards gossip normally stops within milliseconds. If it hangs, this timeout lets the process exit
+ * anyway.
  */
 const STOP_TIMEOUT_MS = 5_000;
 

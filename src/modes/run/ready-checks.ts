@@ -20,8 +20,8 @@ const TICK_MS = 1_000;
 export const FAILURES_MAX = 3;
 
 /**
- * A data path counts as hung if it leaves a check unanswered for this many ticks. One that is only short of CPU
- * responds sooner.
+ * A data path counts as hung if it does not respond to a check within this many timer ticks. A data path that is merely
+ * short of CPU responds sooner.
  */
 export const HUNG_AFTER_TICKS = 30;
 
@@ -52,7 +52,7 @@ type Levels = Pick<Log, 'info' | 'warn'>;
 
 /**
  * `fences` may change over time, because a gateway's fences come and go with their pods. A ready fence is checked every
- * `readyIntervalMs`, and any other every `intervalMs`.
+ * `readyIntervalMs`. A fence that is not ready is checked every `intervalMs`.
  */
 export function createReadyChecks(
   fences: readonly CheckedFence[],
@@ -151,7 +151,7 @@ class PathCheck {
  * failures.
  */
 class DebouncedCondition {
-  /** Why the condition is false. Empty if it is true, and undefined before the first check. */
+  /** The reasons why the check fails. Empty while the check counts as passing, and undefined before the first check. */
   reasons: readonly string[] | undefined;
   failures = 0;
   readonly #onChange: (reasons: readonly string[]) => void;

@@ -120,8 +120,8 @@ export class SidecarLabels {
   }
 
   /**
-   * Polls a random sample of the listed addresses. Fences are matched by ring name, because another ring may use the
-   * same cluster label.
+   * Asks the fences at a random sample of the addresses in `listed` for their cluster labels. Recognises this ring's
+   * fences by the ring's name, because another ring may use the same cluster label.
    */
   async #poll(config: FenceConfig, listed: readonly string[] | undefined): Promise<Poll> {
     const { network, adminPort: port, clock } = this.#env;
@@ -134,7 +134,7 @@ export class SidecarLabels {
     const queryAdmin = createAdminClient({ network, port, clock });
     const answers = await Promise.all(sample.map(({ address }) => queryAdmin(address)));
     return {
-      // Each address gets one vote, however many fences it reports.
+      // Take at most one fence from each address, so that each address gets one vote on the cluster label.
       peers: answers.flatMap((answer) =>
         answer.outcome === 'fences' ? (answer.fences.find(({ cluster }) => cluster === ringIdOf(config)) ?? []) : [],
       ),
@@ -150,9 +150,9 @@ export class SidecarLabels {
     const { config, adoption, app } = old;
     const next = { ...withLabel(config, label), learned: app.learned };
     const replaced = predecessorOf(adoption.machine, config);
-    // Mark the old fence's stage as provisional, so that the new fence asks its peers again, in two cases. Either the
-    // stage was only the default, or the app has not opened the gossip port yet and the stage was merely copied from
-    // peers.
+    // If the old fence's stage is provisional, the new fence asks its peers for the stage again. The stage is
+    // provisional if it was only the default. It is also provisional if the app has not opened the gossip port yet,
+    // because the stage was then merely copied from peers.
     const isProvisional = replaced?.origin === 'default' || adoption.unusedPort.state() !== 'used';
     const predecessor = replaced && { ...replaced, isProvisional };
     const openJoins = old.inspection.gossip?.openJoins.all(old.context.now());

@@ -1,6 +1,6 @@
 /**
- * Computes the difference between two JSON values. The result is either a JSON Patch (RFC 6902), or a list of changes
- * that can all be applied at once to a document's text.
+ * Computes the difference between two JSON values, in one of two forms. One is a JSON Patch (RFC 6902). The other is a
+ * list of changes for editing a document's text, which can all be applied in one pass.
  */
 import { isDeepStrictEqual } from 'node:util';
 import type { Path } from '../../inputs/config/problem.ts';
@@ -8,8 +8,8 @@ import type { Path } from '../../inputs/config/problem.ts';
 export type Fields = Readonly<Record<string, unknown>>;
 
 /**
- * One change. `path` points to the value that is replaced, or to the collection that gains or loses entries. That
- * collection is never empty.
+ * One change. `path` points to the value that is replaced, or to the collection that gains or loses entries. If a
+ * collection is empty before or after the change, it is replaced as a whole.
  */
 export type Change = { readonly path: Path } & (
   | { readonly kind: 'replace'; readonly value: unknown }

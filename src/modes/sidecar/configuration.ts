@@ -101,7 +101,7 @@ export function serviceDnsName(service: string, namespace: string = OWN_NAMESPAC
   return `${service}.${namespace}.svc`;
 }
 
-/** Returns the pod's rings, with `namespace` substituted for the pod's namespace. */
+/** Returns the rings that the pod would have if it were in `namespace`. */
 function planRings(
   target: InjectionTarget,
   options: SidecarOptions,
@@ -180,10 +180,10 @@ function configFileOf(target: InjectionTarget, rings: readonly FencedRing[]): Fi
 }
 
 /**
- * Returns the annotation values for an extra ring, which is a ring that the `extra-ports` annotation adds. An extra
- * ring starts at `observe`. Annotations that describe the pod's main ring are dropped: the app's transport, whether its
- * traffic carries a cluster label, and any DNS name or selector for the allowlist. Such a name or selector lists pods
- * that never join the extra ring, and those pods would block the extra ring's stage changes.
+ * Returns the annotation values for a ring that the `extra-ports` annotation adds. Such an extra ring starts at
+ * `observe`. It does not inherit the annotations that describe the pod's main ring. Those set the app's transport,
+ * whether its traffic carries a cluster label, and the allowlist's DNS names or selector. The DNS names or selector
+ * would list pods that never join the extra ring, and those pods would block its stage changes.
  */
 function valuesOfExtraRing({ values }: InjectionTarget): AnnotationValues {
   const { wire, sends, takes, transport, 'admit-dns': names, 'admit-pods': byPods, ...shared } = values;

@@ -83,9 +83,9 @@ export function withSidecar(
   const insert = (path: readonly string[], at: number, items: readonly Fields[]) => {
     if (items.length > 0) pod = withValue(pod, path, listOf(valueAt(pod, path)).toSpliced(at, 0, ...items));
   };
-  // The fence goes after the ordinary init containers, so that they run as they did before injection. But if the pod
-  // has a native sidecar of its own, that container may be the member. A native fence then goes before it, so as to
-  // start earlier and stop later.
+  // The fence goes after the ordinary init containers, so that they run as they did before injection. But the pod may
+  // already have a native sidecar, and that container may be the member. If the fence is a native sidecar too, it goes
+  // before that container, so that the fence starts earlier and stops later.
   const firstSidecar = listOf(valueAt(pod, FIELDS.initContainers)).findIndex(isNativeSidecar);
   const start = isNative && firstSidecar >= 0 ? firstSidecar : Infinity;
   insert(FIELDS.initContainers, start, [...(rules ? [rules] : []), ...(isNative ? [fence] : [])]);

@@ -78,7 +78,10 @@ export interface InjectionTarget extends PodAnnotations {
   readonly containers: readonly Fields[];
   readonly pod: Pod;
   readonly context: InjectionContext;
-  /** Set if the pod's membership or its ring's name comes only from the table of known apps. */
+  /**
+   * The pod's entry in the table of known apps. Set only if the injector needs that entry to recognise the pod as a
+   * member, or to name the pod's ring.
+   */
   readonly app?: KnownApp | undefined;
 }
 
@@ -111,15 +114,15 @@ export function readTarget(object: unknown, context: InjectionContext): Injectio
 }
 
 /**
- * A known app ignores these annotations when they are set on its namespace, because they may be intended for another
- * ring.
+ * For the pods of a known app, the injector ignores these annotations if they are set on the namespace. They may be
+ * intended for another ring in that namespace.
  */
 const RING_SPECIFIC_ANNOTATIONS = ['cluster', 'port', 'app-port', 'config-map', 'sends', 'takes', 'wire'];
 
 /**
- * Returns the pod's entry in the table of known apps, which supplies default gossip ports and a default ring name.
- * Returns undefined if the pod would get a sidecar even without the table, because the entry must not change the ports
- * and cluster label that such a pod already uses.
+ * Returns the pod's entry in the table of known apps. The entry supplies default gossip ports and a default ring name.
+ * Some pods get a sidecar even without the table, and their ports and cluster label must not change. For those pods,
+ * this returns undefined.
  */
 function knownAppFor(pod: Pod, values: AnnotationValues): KnownApp | undefined {
   const isMember =
@@ -129,16 +132,17 @@ function knownAppFor(pod: Pod, values: AnnotationValues): KnownApp | undefined {
   const hasName = values.cluster !== undefined || RELEASE_LABEL in pod.labels;
   if (isMember && hasName) return undefined;
   const app = knownAppOf(pod);
-  // `since` marks an app that a later Ringfence release added to the table. If a user configured such an app's ring
-  // explicitly, its pods may have had sidecars before that release. Ignore the table for them, so that an upgrade does
-  // not change their settings.
+  // `since` is set if a later Ringfence release added the app to the table of known apps. If a user configured that
+  // app's ring explicitly, its pods may have had sidecars before that release. Ignore the app's entry for those pods,
+  // so that an upgrade does not change their settings.
   return app?.since !== undefined && !hasDefaultName({ values }) ? undefined : app;
 }
 
 /**
- * Replaces a configured stage above `observe`, for the pods of known apps. An upgrade of the injector may give such an
- * app its first fences, and they must start at `observe`. So `enforce` becomes `auto`, which advances from `observe` to
- * `enforce`. `accept` and `label` are dropped instead, because `auto` would advance past them.
+ * Ensures that the pods of known apps start at `observe`, whichever stage is configured. This matters because an
+ * upgrade of the injector may give such an app its first fences. A configured `enforce` becomes `auto`, which advances
+ * from `observe` to `enforce`. A configured `accept` or `label` is removed instead, because `auto` would advance past
+ * that stage.
  */
 export function withoutFixedStage({ stage, ...values }: AnnotationValues): AnnotationValues {
   if (stage === undefined || stage === 'accept' || stage === 'label') return values;
@@ -174,8 +178,8 @@ export function optOutAnnotation({ values }: InjectionTarget): string | undefine
  * also list it on pods that never gossip.
  */
 export function whyNotMember({ object, pod, values, context, app }: InjectionTarget): string | undefined {
-  // Of Ringfence's annotations, only `inject` marks a pod as a member. Charts put the others on all their pods,
-  // including those that do not gossip.
+  // Of Ringfence's annotations, only `inject` marks a pod as a member. Helm charts put the other annotations on all
+  // their pods, including pods that do not gossip.
   const isAnnotated = valueAt(object, ['metadata', 'annotations', `${ANNOTATION_PREFIX}inject`]) !== undefined;
   if (isAnnotated || hasMemberLabel(pod) || context.members === 'all') return undefined;
   if (app !== undefined && (context.members === 'listing' || values.inject === true)) return undefined;

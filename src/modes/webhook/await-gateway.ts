@@ -2,8 +2,8 @@
  * Adds an init container that delays a new member's app until the gateway has fenced its pod. No I/O.
  *
  * The API server sends the webhook only the pods that match both `gateway.namespaces` and `gateway.selector`. By
- * default those are members and known apps. If one of the two settings contains a `${VARIABLE}`, the API server's
- * filter treats that setting as matching all pods.
+ * default, these settings match ring members and the apps that Ringfence recognises. If either setting contains a
+ * `${VARIABLE}`, the API server does not filter pods by that setting.
  */
 
 import { valueAt } from '../../inputs/config/file/fields.ts';
@@ -27,8 +27,8 @@ const WAIT_TIMEOUT = '60s';
 const MEMORY_MIN_BYTES = 100e6;
 
 /**
- * Returns the patch that adds the init container. It is empty if no gateway will fence the pod, if the pod already has
- * the container, or if its memory limit is too low.
+ * Returns the patch that adds the init container. The patch is empty if no gateway will fence the pod, if the pod
+ * already has the init container, or if the pod's memory limits are too low to run it.
  */
 export function awaitGatewayPatch(
   pod: NewPod,

@@ -1,6 +1,7 @@
 /**
- * Decides how the webhook handles a new pod. sidecar/inject.ts builds the sidecar. This module adds the opt-in check,
- * the check for conflicts with a gateway, and the choice between skipping and denying. No I/O.
+ * Decides how the webhook handles a new pod. sidecar/inject.ts builds the sidecar. This module checks that the pod has
+ * opted in to injection, and that a sidecar would not conflict with a gateway. If the pod cannot have a sidecar, this
+ * module either denies the pod or admits it without one. No I/O.
  */
 
 import { oneLine } from '../../base/process/exit.ts';
@@ -42,8 +43,8 @@ export interface Policy extends SidecarOptions {
 }
 
 /**
- * Whether the pod has opted in. The chart configures the API server to select pods in the same way. Any value of the
- * annotation counts, so that a misspelled value is reported.
+ * Whether the pod has opted in to sidecar injection. The chart's webhook configuration selects pods by the same rule.
+ * Any value of the `inject` annotation counts, so that the webhook can report a misspelled value.
  */
 export function hasOptedIn({ summary }: NewPod, { labels }: Namespace): boolean {
   return 'inject' in summary.annotations || ANNOTATIONS.inject.safeParse(labels[INJECT]).data === true;
@@ -66,8 +67,8 @@ export function decide(pod: NewPod, namespace: Namespace, policy: Policy): Decis
 }
 
 /**
- * Warns about a likely sibling: a pod that lacks the members' Kubernetes label but may gossip with them. The webhook
- * sees one pod at a time, so it can only recognise siblings of known apps.
+ * Warns about a pod that lacks the members' Kubernetes label but may gossip with them. The webhook sees one pod at a
+ * time, so it can recognise such a pod only by the name of its app (KNOWN_NAMES).
  */
 function siblingWarning({ object, summary }: NewPod): Pick<Decision, 'warnings'> {
   const name = summary.labels[APP_NAME_LABEL] ?? '';
@@ -92,8 +93,9 @@ function injectionContextOf({ name, labels, annotations, mesh }: Namespace): Inj
 }
 
 /**
- * Handles a pod that already has a sidecar. The sidecar normally stays. The exception is that another webhook has since
- * added the pod to a service mesh, and that mesh intercepts the gossip port.
+ * Handles a pod that already has a sidecar. The pod normally keeps the sidecar. However, another webhook may since have
+ * added the pod to a service mesh. If that mesh intercepts the gossip port, this webhook denies the pod or removes the
+ * sidecar.
  */
 function recheckInjected(pod: NewPod, namespace: Namespace, policy: Policy): Decision {
   const why =
@@ -101,11 +103,13 @@ function recheckInjected(pod: NewPod, namespace: Namespace, policy: Policy): Dec
   return why === undefined ? { outcome: 'present' } : denyOrSkipIneligible(pod, namespace, why, policy);
 }
 
-/** Denies or skips the pod. If skipping cuts the pod off, the message says so. */
+/**
+ * Denies the pod, or admits it without a sidecar. If the pod would be cut off without a sidecar, the message says so.
+ */
 function denyOrSkipIneligible(pod: NewPod, namespace: Namespace, why: string, policy: Policy): Decision {
   const target = readTarget(pod.object, injectionContextOf(namespace));
-  // Pods of known apps are never denied. Otherwise a webhook upgrade that adds an app to the table could block that
-  // app's pods.
+  // Never deny a pod of an app that Ringfence recognises by itself. Otherwise an upgrade that teaches the webhook to
+  // recognise a new app could block that app's pods.
   const unfit = target.app === undefined ? policy.unfit : 'skip';
   const need = policy.unfit === 'skip' && target.app === undefined && whyFenceIsNeeded(target);
   return denyOrSkip(pod, need ? `IS CUT OFF without a fence: ${need}. The pod ${why}` : why, { ...policy, unfit });
@@ -132,8 +136,8 @@ function gatewayConflict(
   injection: Injection,
   gateway: GatewayFile | undefined,
 ): string | undefined {
-  // Check only the pods that the gateway's selector matches, not those that it discovers as known apps. A known app
-  // that has opted in may have had sidecars since before gateways could discover it.
+  // Check only the pods that the gateway's selector matches. A gateway also fences apps that it recognises by itself
+  // (known-apps.ts). However, such an app may have opted in to sidecars before gateways could recognise it.
   const rings = gateway && isSelectedPod(pod, gateway) ? gatewayRingsOf(pod, namespace, gateway) : undefined;
   if (rings === undefined) return undefined;
   if (parseAnnotations(pod.annotations, namespace.annotations).values.inject === undefined) {
@@ -165,8 +169,8 @@ export function gatewayRingsOf(
 }
 
 /**
- * A gateway may already be fencing a known app's ring under a different cluster label from the sidecar's. Warns if the
- * sidecar would take the pod out of such a ring.
+ * Warns if the sidecar would take the pod out of its ring. That happens if a gateway has recognised the app by itself,
+ * and already fences the ring with a different cluster label from the sidecar's.
  */
 function leavesGatewayRingWarning(
   pod: Pod,

@@ -83,8 +83,8 @@ export async function startWebhook(options: WebhookOptions): Promise<Webhook> {
 }
 
 /**
- * Returns why the webhook is not ready, until the namespaces have been listed once. A later failure of the namespace
- * watch is ignored, because it would make all replicas unready at the same time.
+ * Returns why the webhook is not ready. Once the namespaces have been listed, it always returns undefined. A later
+ * failure of the namespace watch is ignored, because it would make all replicas unready at the same time.
  */
 function whyNotSynced({ synced, problem }: NamespaceLookup): string | undefined {
   return synced() ? undefined : (problem() ?? 'the namespaces have not been listed yet');

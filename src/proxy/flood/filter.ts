@@ -18,9 +18,10 @@ import { BPF, BpfProgram, INTERFACE_INDEX, NETWORK_AT, RANDOM } from './bpf.ts';
 import { IPV4_SOURCE, IPV6_SOURCE } from './interpreter.ts';
 
 /**
- * The maximum number of individual addresses per family in a filter. If net.core.optmem_max is 20 KiB, this many IPv4
- * addresses fit even with the longest cluster label, but the IPv6 addresses do not fit. When the addresses do not fit,
- * the flood guard attaches a filter without addresses.
+ * The maximum number of individual addresses in a filter, for IPv4 and for IPv6. The kernel also limits a filter's
+ * size, through net.core.optmem_max. If that limit is 20 KiB, this many IPv4 addresses fit even with the longest
+ * cluster label, but this many IPv6 addresses do not. If the addresses do not fit, the fence attaches a filter without
+ * addresses.
  */
 export const BLOCKED_MAX = { 4: 256, 6: 64 } as const;
 /** The maximum number of allowed networks in a filter. */

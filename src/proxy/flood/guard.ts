@@ -19,19 +19,23 @@ import { FloodMeter, FloodSources } from './meter.ts';
 /** The interval between rate checks while packets are being rejected. */
 export const TICK_MS = 100;
 /**
- * A burst is as many rejections within BURST_MS as the flood rate would produce in that time, and at least BURST_MIN.
- * The guard attaches its filter as soon as it sees a burst, because a flood would fill the receive buffer before the
- * next regular check. Before V8 has optimised the code, working through a full buffer delays the ring's own packets by
- * a second. A burst is not always a flood: packets that queued up while the fence was paused can also cause one.
+ * A burst is a large number of rejections within BURST_MS: they must reach the flood rate, and there must be at least
+ * BURST_MIN of them. A burst causes the socket filter to be attached immediately, because a flood would fill the
+ * receive buffer before the next regular check. Until V8 has optimised the code, a full buffer delays the ring's own
+ * packets by a second. A burst is not always a flood: packets that queued up while the fence was paused can also cause
+ * one.
  */
 export const BURST_MS = 20;
 export const BURST_MIN = 100;
 /**
- * The interval between rate checks while the fence is rejecting nothing. While no filter is attached, the guard also
- * reads the kernel's drop counts at this interval. Each read costs one system call per socket.
+ * The interval between checks for a flood while the fence is rejecting nothing. While no socket filter is attached, the
+ * kernel's drop counts are also read at this interval. Each read costs one system call per socket.
  */
 const CALM_TICK_MS = 1_000;
-/** The minimum interval between updates of the blocked addresses, unless a burst gets past the filter. */
+/**
+ * The minimum interval between updates of the addresses that the socket filter blocks. An update happens sooner if the
+ * fence has to reject a burst of packets despite the filter.
+ */
 const REFRESH_MS = 1_000;
 /**
  * How many of every 1,000 droppable packets the filter passes. In a flood of 60,000 packets per second, the fence still
@@ -39,10 +43,7 @@ const REFRESH_MS = 1_000;
  */
 const SAMPLE_PER_THOUSAND = 1;
 
-/**
- * The only kind of traffic that a socket filter sees: inbound UDP packets. It selects the rejection counters that the
- * guard reads.
- */
+/** Selects the rejection counters for inbound UDP packets, which are the only traffic that a socket filter sees. */
 const HERE = { direction: 'inbound', transport: 'native', kind: 'packet' } as const;
 const NEW_FILTER_REFUSED = 'the kernel refused the updated socket filter';
 /** The kernel's drop counter wraps at this value. */
@@ -55,7 +56,7 @@ interface FloodGuardOptions {
   now(): number;
   readonly label: Uint8Array;
   readonly rules: FenceRules;
-  /** The rate of rejected packets per second that counts as a flood; 0 disables the guard. */
+  /** The number of rejected packets per second that counts as a flood. 0 turns flood protection off. */
   readonly packetsPerSecond: number;
   /** Whether packets on the loopback interface come from the app itself, as in transparent mode. */
   readonly loopbackPasses: boolean;
@@ -84,15 +85,16 @@ export class FloodGuard {
   readonly #backlogFilters = new Map<number, Uint32Array>();
   readonly #burstPackets: number;
   /**
-   * The start of a potential burst: the time of its first rejection, and the number of rejections before that one.
-   * `timer` ends the BURST_MS window. Comparing timestamps instead would miss a burst when the thread is short of CPU
-   * and reads slowly. A timer does not, because it fires only between socket reads.
+   * Tracks a possible burst of rejections. `fromMs` is the time of its first rejection, and `before` is the number of
+   * earlier rejections. `timer` clears this field after BURST_MS. If the thread is short of CPU, it reads packets
+   * slowly, so comparing timestamps would miss a burst. The timer avoids that problem, because it fires only between
+   * socket reads.
    */
   #burst: { readonly fromMs: number; readonly before: number; readonly timer: Timer } | undefined;
   #timer: Timer | undefined;
   /**
-   * Whether the fence rejected nothing in the last interval. If so, the guard checks less often until the next
-   * rejection. With a hundred idle fences, this cuts the cost to a tenth.
+   * Whether the fence rejected nothing in the last interval. If so, checks for a flood run less often until the next
+   * rejection. With a hundred idle fences, this cuts the cost of the checks to a tenth.
    */
   #calm = false;
   /** Whether the sockets have a filter. */
@@ -104,8 +106,8 @@ export class FloodGuard {
   #dropped = 0;
   #countedAtMs = 0;
   /**
-   * The problem with the last attempt to attach a filter, if any. During a flood the guard retries at every check, but
-   * it reports each problem only once.
+   * Why the last attempt to attach a socket filter failed, if it did. During a flood, the attempt is repeated at every
+   * check. This field keeps the same problem from being reported each time.
    */
   #problem: string | undefined;
 
@@ -119,7 +121,8 @@ export class FloodGuard {
 
   /** Starts watching these sockets, until `stop`. Their earlier drops are not counted. */
   watch(sockets: readonly number[]): void {
-    // Skip a socket if the kernel does not report its drops, because the end of a flood could not be detected.
+    // Skip a socket if the kernel does not report its drop count. Without that count, the fence cannot tell when a
+    // flood ends.
     const more = sockets.flatMap((fd) => {
       const drops = dropsAt(this.#options.calls, fd);
       return drops === undefined ? [] : [{ fd, drops }];
@@ -146,9 +149,9 @@ export class FloodGuard {
   }
 
   /**
-   * The datagrams that the caller has just read from `fd` may have been queued before the filter was attached. Returns
-   * the filter, which the caller must run on those datagrams (interpreter.ts). Running the filter is far cheaper than
-   * evaluating the datagrams. Returns undefined if the kernel has already filtered them, or if there is no filter.
+   * Returns the filter that the caller must run on the datagrams that it has just read from `fd` (interpreter.ts). The
+   * kernel does not filter datagrams that were queued before the filter was attached, and filtering them is far cheaper
+   * than evaluating them in full. Returns undefined if the kernel has already filtered them, or if there is no filter.
    * `wereLast` is true if this read emptied the queue.
    */
   backlogFilter(fd: number, wereLast: boolean): Uint32Array | undefined {
@@ -157,7 +160,7 @@ export class FloodGuard {
     return filter;
   }
 
-  /** Counts a datagram that a backlog filter dropped. */
+  /** Counts a datagram that the caller dropped after running the filter from `backlogFilter` on it. */
   droppedFromBacklog(): void {
     this.#options.counters.dropped('kernel_filter');
     this.#dropped++;
@@ -169,7 +172,10 @@ export class FloodGuard {
     if (this.#meter.active) this.#renew('the new rules no longer filter packets by cluster label');
   }
 
-  /** Stops the guard and counts the final drops. Must be called before the sockets are closed. */
+  /**
+   * Stops watching for floods, and counts the sockets' drops one last time. Must be called before the sockets are
+   * closed.
+   */
   stop(): void {
     this.#timer?.clear();
     this.#endBurst();
@@ -186,7 +192,7 @@ export class FloodGuard {
 
   #watchBurst(atMs: number): void {
     const rejected = this.#rejected();
-    // The current rejection is counted already.
+    // `rejected` already includes the current rejection, so `before` subtracts one.
     this.#burst ??= {
       fromMs: atMs,
       before: rejected - 1,
@@ -224,7 +230,7 @@ export class FloodGuard {
     this.#wait(!this.#meter.active && this.#meter.perSecond === 0);
   }
 
-  /** Replaces the filter. If no filter can be attached, the guard turns off and reports `why`. */
+  /** Replaces the socket filter. If no filter can be attached, stops filtering and reports `why` as the reason. */
   #renew(why: string): void {
     if (this.#attach()) return;
     this.#meter.end();
@@ -310,9 +316,9 @@ export class FloodGuard {
   }
 
   /**
-   * Counts the sockets' drops. For each socket, the kernel has a single count that includes both filter drops and
-   * buffer overflows. The network namespace has a separate count of overflows alone. While a filter is attached, the
-   * guard attributes all drops beyond the namespace's overflows to the filter.
+   * Counts the packets that the sockets dropped. For each socket, the kernel has a single count that includes both
+   * filter drops and buffer overflows. The network namespace has a separate count of overflows alone. So while a filter
+   * is attached, its drops are estimated as the sockets' drops minus the namespace's overflows.
    */
   #countDrops(): void {
     const { calls, counters } = this.#options;
@@ -341,8 +347,8 @@ export class FloodGuard {
   }
 
   /**
-   * Returns the total of foreign packets: those that the fence rejected, plus those that its sockets dropped while they
-   * had a filter.
+   * Returns the number of foreign packets so far. It is the sum of the packets that the fence rejected and the packets
+   * that its sockets dropped while they had a filter.
    */
   #foreignPackets(): number {
     return this.#rejected() + this.#dropped;
@@ -368,10 +374,10 @@ const DROPPABLE_REASONS = [
 ] as const satisfies readonly RejectReason[];
 
 /**
- * A filter drops packets with a foreign label. This function returns which unlabelled packets the filter may drop as
- * well, or undefined if the filter may drop nothing at all. The result never includes a packet that `decide` would
- * pass, whoever the sender turns out to be. `flooders` are the addresses that send the most. `isScattered` is true if
- * blocking those addresses does not stop the flood.
+ * Returns which unlabelled packets the socket filter may drop, in addition to packets with a foreign cluster label.
+ * Returns undefined if the filter may drop nothing at all. The result never includes a packet that the fence would
+ * allow, whoever the sender turns out to be. `flooders` are the addresses that send the most packets. `isScattered` is
+ * true if blocking those addresses does not stop the flood.
  */
 export function droppable(
   rules: FenceRules,
@@ -379,15 +385,16 @@ export function droppable(
   isScattered: boolean,
 ): UnlabelledFilter | undefined {
   const { policy, admission, starting } = rules;
-  // Drop nothing at `observe`, or while packets wait for the initial stage. Also drop nothing while the ring accepts
-  // two labels, because a filter can match only one.
+  // Drop nothing at `observe`, or while the fence is holding packets until it knows its initial stage. Also drop
+  // nothing while the ring accepts two cluster labels, because a filter can match only one.
   if (starting || policy.stage === 'observe' || policy.secondLabel !== undefined) return undefined;
   if (policy.stage === 'enforce') return { kind: 'all' };
   const { cidrs, byListing, dns } = admission;
-  // If the allowlist uses DNS (`byListing`), an unknown peer may be listed at any moment. Its packets normally wait for
-  // a lookup, so the filter may block only the flooding addresses. But a flood from many addresses exhausts the lookups
-  // (pending-frames.ts), and the fence then rejects unknown peers without one. In that case, as with an allowlist of
-  // CIDRs alone, the filter may drop everything outside the allowlist.
+  // If the allowlist uses DNS (`byListing`), DNS may add an unknown peer at any moment. The fence normally holds that
+  // peer's packets while it looks the peer up, so the filter may block only the flooding addresses. But a flood from
+  // many addresses exceeds the limit on lookups (pending-frames.ts), and the fence then rejects unknown peers
+  // immediately. In that case the filter may drop everything outside the allowlist. It may also do so if the allowlist
+  // has only CIDRs.
   if ((byListing ? isScattered : cidrs.length > 0) && cidrs.length <= NETWORKS_MAX) {
     const networks = cidrs.flatMap(({ address, prefix }) => networkOf(address, prefix) ?? []);
     const addresses = byListing ? dns.flatMap((address) => parseAddress(address) ?? []) : [];

@@ -27,8 +27,8 @@ export const IPV6_SOURCE = NETWORK_AT + 8;
 const BEYOND = -1;
 
 /**
- * Returns a program as two words per instruction: the code and jumps, then the operand. Words are faster to read than
- * bytes.
+ * Returns a BPF program as 32-bit words, which are faster to read than bytes. Each instruction has two words. The first
+ * holds the opcode and the jump offsets, and the second holds the operand.
  */
 export function wordsOf(program: Buffer): Uint32Array {
   return new Uint32Array(program.buffer, program.byteOffset, program.length / Uint32Array.BYTES_PER_ELEMENT);

@@ -1,6 +1,7 @@
 /**
- * The flood guard (guard.ts) on Node.js UDP sockets, for listen mode. Socket filters need koffi. Without koffi the
- * fence reads and rejects every packet, but still counts receive buffer overflows.
+ * Protects the Node.js UDP sockets of listen mode from packet floods (guard.ts). Attaching a socket filter requires the
+ * FFI module koffi. Without koffi, the fence must read and reject each packet of a flood itself, but it still counts
+ * receive buffer overflows.
  */
 import type { Socket as UdpSocket } from 'node:dgram';
 import { readdirSync } from 'node:fs';
@@ -16,19 +17,26 @@ import { watchKernelDrops } from './kernel-drops.ts';
 export interface ListenGuard {
   /** Watches a bound socket until `stop`. */
   watch(socket: UdpSocket): void;
-  /** Must be called for every rejection by the fence. */
+  /** Call this each time the fence rejects traffic. */
   rejected(rejection: Rejection): void;
-  /** Must be called when the rules change. After it returns, no packet that the new rules allow is dropped. */
+  /**
+   * Call this when the fence's filtering rules change. After the call returns, the socket filter drops no packet that
+   * the new rules allow.
+   */
   takeRules(): void;
   /** Whether the kernel is currently dropping foreign packets. Undefined if filtering is unavailable. */
   active(): boolean | undefined;
-  /** Stops the guard and counts the final drops. Must be called before the sockets are closed. */
+  /**
+   * Stops the flood protection, and counts the kernel's packet drops one last time. Call this before closing the
+   * sockets.
+   */
   stop(): void;
 }
 
 /**
- * Creates the flood guard. Without `flood`, or with a limit of 0, the guard filters nothing and only counts the
- * kernel's drops. If koffi is missing, the guard also only counts, and it reports the missing module as a fault.
+ * Creates the protection against packet floods. It filters nothing and only counts the kernel's drops in two cases:
+ * - `flood` is omitted, or its limit is 0.
+ * - The FFI module koffi is missing. This is also reported as a fault.
  */
 export async function createListenGuard(context: FenceContext, flood?: FloodOptions): Promise<ListenGuard> {
   if (flood === undefined || flood.packetsPerSecond === 0) return countingGuard(context);

@@ -94,14 +94,14 @@ export class FloodMeter {
 
 /** The most addresses that are counted in one window. Further addresses are ignored until the next window. */
 const COUNTED_MAX = 4_096;
-/** The most addresses on the block list. This is more than a filter can hold (BLOCKED_MAX). */
+/** The maximum number of addresses on the block list. This is more than the socket filter can hold (BLOCKED_MAX). */
 const LISTED_MAX = 512;
 /** How many rejections within one window put an address on the block list. */
 export const LISTED_REJECTIONS = 50;
 export const WINDOW_MS = 1_000;
 /**
- * A flood is "scattered" if a block list cannot stop it. A flood counts as scattered if, within one window, it comes
- * from SCATTERED_ADDRESSES addresses, or causes SCATTERED_REJECTIONS rejections from addresses that are not on the
+ * The thresholds for a flood that a block list cannot stop. Either is enough, within one WINDOW_MS: packets come from
+ * SCATTERED_ADDRESSES addresses, or the fence rejects SCATTERED_REJECTIONS packets from addresses that are not on the
  * block list.
  */
 export const SCATTERED_ADDRESSES = 25;
@@ -161,9 +161,9 @@ export class FloodSources {
   }
 
   /**
-   * Whether the flood comes from too many addresses to list. The filter for such a flood drops packets from all unknown
-   * addresses, so the fence no longer sees how many there are. Once true, this therefore stays true until the next
-   * flood starts.
+   * Whether the flood comes from too many addresses to block one by one. During such a flood, the socket filter drops
+   * packets from all unknown addresses, so the fence can no longer count them. That is why the value stays true until
+   * the next flood starts.
    */
   get isScattered(): boolean {
     return this.#isScattered;

@@ -51,10 +51,9 @@ export function createInspectionQueues(): InspectionQueues {
 
 interface InspectionWriter extends Pick<PayloadAccess, 'room' | 'packet' | 'stream'> {
   /**
-   * Whether the reader should be woken before its regular run. That is the case if:
-   * - rejected frames are queued
-   * - packets could fill their queue before that run
-   * - streams are queued, because the writer can stop copying a stream once the reader has seen enough
+   * Whether the reader of the queues should be woken before its next scheduled run. That is the case if rejected frames
+   * are queued, or if packets could fill their queue before that run. It is also the case if a stream is queued: the
+   * sooner the reader has seen enough of a stream, the sooner the writer can stop copying it.
    */
   isUrgent(): boolean;
 }

@@ -132,7 +132,7 @@ export interface QueueWriterOptions {
   readonly streams: number;
   /** Returns the current time, on the same clock as FrameSource.atMs. */
   now(): number;
-  /** Called after each record. */
+  /** Called each time the writer has added a record to the queue. */
   readonly onWritten?: (() => void) | undefined;
 }
 
@@ -254,7 +254,10 @@ export function createQueueWriter(buffer: ArrayBufferLike, options: QueueWriterO
      * as skipped.
      */
     room: (bytes: number): boolean => gapForPacket(sizeOf(SOURCE_MAX_BYTES + bytes)) >= 0,
-    /** Copies the bytes of `memory` from `at` to `end`. If they do not fit, counts the skip and returns false. */
+    /**
+     * Copies the bytes of `memory` from `at` to `end` into the queue. If they do not fit, counts the packet as skipped
+     * and returns false.
+     */
     packet(source: FrameSource, memory: Uint8Array, at: number, end: number): boolean {
       const size = sizeOf(sourceBytes(source) + end - at);
       const gap = gapForPacket(size);
@@ -263,7 +266,10 @@ export function createQueueWriter(buffer: ArrayBufferLike, options: QueueWriterO
       finish();
       return true;
     },
-    /** Opens one direction of a stream. If there is no slot or no space, counts the skip and returns undefined. */
+    /**
+     * Starts queueing one direction of a stream. If too many streams are open or the queue is full, counts the stream
+     * as skipped and returns undefined.
+     */
     stream(source: FrameSource): StreamTap | undefined {
       const slot = slotFor(source.peer.address);
       if (slot < 0) {

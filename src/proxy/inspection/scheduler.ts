@@ -39,7 +39,10 @@ const IDLE_INTERVAL_MS = 1_000;
 const THROTTLED_INTERVAL_MS = 100;
 /** How many bytes are read from one queue before the next queue's turn. */
 const TURN_BYTES = 16 * 1024;
-/** Charged for each frame on top of its bytes, because the smallest frames take time too. */
+/**
+ * Each frame counts as this many extra bytes in the byte budgets, because even the smallest frames take time to
+ * inspect.
+ */
 const FRAME_BYTES = 64;
 
 /** A queue of frames to inspect (queue.ts). */
@@ -91,7 +94,7 @@ interface Budget {
 interface Turns {
   readonly budget: Budget;
   readonly queue: InspectionQueue;
-  /** The number of bytes by which the queue's last turn exceeded its allowance, as a negative number. */
+  /** Zero or negative. For example, -100 means that the queue's last turn read 100 bytes too many. */
   deficit: number;
 }
 
@@ -106,7 +109,8 @@ export class InspectionScheduler {
   /** The host's clocks at the last run. */
   #last = { nowMs: 0, idleMs: 0, cpuMs: 0 };
   /**
-   * The ID of the current timer. Scheduling an earlier run supersedes a later one, whose callback then does nothing.
+   * The ID of the current timer. If a run is rescheduled to an earlier time, the ID changes, and the old timer does
+   * nothing when it fires.
    */
   #scheduled = 0;
   #dueMs = Number.POSITIVE_INFINITY;
@@ -128,7 +132,10 @@ export class InspectionScheduler {
     };
   }
 
-  /** Schedules a run soon, because this thread has queued a frame or another thread has an urgent one. */
+  /**
+   * Schedules inspection to run soon. Called when this thread has queued a frame, or another thread has queued an
+   * urgent frame.
+   */
   wake(): void {
     if (this.#budgets.size > 0) this.#schedule(BUSY_INTERVAL_MS);
   }
@@ -171,7 +178,9 @@ export class InspectionScheduler {
     else this.#schedule(untilMultiple(this.#host, IDLE_INTERVAL_MS));
   }
 
-  /** Credits the time and the bytes that were earned since the last run. */
+  /**
+   * Refills the time allowance and each fence's byte budget, according to the time that has passed since the last run.
+   */
   #earn(): void {
     const last = this.#last;
     this.#last = this.#clocks();
@@ -191,8 +200,8 @@ export class InspectionScheduler {
   }
 
   /**
-   * Gives one queue its turn. Inspects up to TURN_BYTES, minus the bytes by which the queue's last turn overran. Stops
-   * at `endMs` at the latest. Returns the current time.
+   * Inspects frames from one queue, up to TURN_BYTES. If the queue's last turn read too many bytes, this turn reads
+   * that many fewer. Stops at `endMs` at the latest. Returns the current time.
    */
   #turn(turns: Turns, startMs: number, endMs: number): number {
     let nowMs = startMs;

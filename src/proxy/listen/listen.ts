@@ -212,7 +212,10 @@ export class ListenPath implements DataPath {
     return this.#guard?.active();
   }
 
-  /** Only the flood guard needs to be notified of new rules. All other code reads the current rules for every frame. */
+  /**
+   * Notifies the flood protection of new rules. No other code needs to be notified, because it reads the current rules
+   * for every frame.
+   */
   rulesChanged(): Promise<void> {
     this.#guard?.takeRules();
     return Promise.resolve();
@@ -262,7 +265,7 @@ export class ListenPath implements DataPath {
   #pass({ packet, direction, remote, asked, atMs }: Arrived, nowMs: number, keep?: Keep): void {
     const gate = this.#gates[direction];
     if (!gate.pass(packet, 0, packet.length, remote.peer, nowMs, keep)) return;
-    // Remember the receiving socket only for a packet that passes: a spoofed datagram must not change the source
+    // Remember the receiving socket only if the packet is allowed. Otherwise a spoofed datagram could change the source
     // address of replies to a member.
     if (asked !== undefined) remote.asked = asked;
     const out = passedPacket(gate);

@@ -4,8 +4,8 @@ import type { Counters } from '../../core/policy/counters.ts';
 import type { Direction } from '../../core/policy/decide.ts';
 
 /**
- * How many datagrams Node.js may queue for a socket while the kernel accepts no more. Further datagrams are dropped as
- * `backlog_full`.
+ * Node.js queues datagrams while the kernel cannot accept them. This is the maximum length of that queue for one
+ * socket. Further datagrams are dropped as `backlog_full`.
  */
 export const SEND_QUEUE_MAX = 1_024;
 
@@ -29,9 +29,9 @@ export class SentCounter {
   }
 
   /**
-   * Sets when the datagrams that are sent next reached the fence, which is the start of their forwarding latency. Only
-   * the latest time is kept, so the latency of a datagram that Node.js has to queue is measured from the arrival of a
-   * later one.
+   * Records when the next datagrams to be sent arrived at the fence. Their forwarding latency is measured from that
+   * time. Only the latest time is kept. So if Node.js has to queue a datagram, its latency is measured from the arrival
+   * of a later datagram.
    */
   arrived(atMs: number): void {
     this.#arrivedMs = atMs;

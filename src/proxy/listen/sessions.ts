@@ -176,7 +176,7 @@ function isOpen(session: Session): boolean {
   return session.remote.session === session;
 }
 
-/** How long no new session is opened after the kernel has found no free port. */
+/** After the kernel fails to find a free port, the fence opens no new session for this long. */
 export const SEARCH_PAUSE_MS = 100;
 
 /** Errors of connect and bind when no port is left. */
@@ -213,8 +213,8 @@ class PortSearch {
 }
 
 /**
- * The cache holds up to this many peers that have no session. A peer has no session if the fence rejects its packets.
- * It also has none if traffic only flows to it, from an app in this process.
+ * The cache holds up to this many peers that have no session. A peer has no session if the fence rejects its packets. A
+ * peer also has no session if it only receives packets from an app in this process and sends none.
  */
 const IDLE_REMOTES_MAX = 1_024;
 
@@ -225,8 +225,8 @@ export class Remote {
   readonly socketAddress: string;
   session: Session | undefined;
   /**
-   * The socket that received the last packet from this peer that passed. Replies to the peer must be sent from this
-   * socket. Undefined until a packet has passed.
+   * The socket that received this peer's most recent allowed packet. Replies to the peer must be sent from this socket.
+   * Undefined until the fence has allowed a packet from the peer.
    */
   asked: BoundedSender | undefined;
 

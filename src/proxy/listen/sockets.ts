@@ -142,8 +142,8 @@ export class LocalSockets {
    */
   async open(address: string): Promise<void> {
     const local = socketAddressFor(address, this.#at.address);
-    // Skip addresses of the other family than the wildcard socket's. Also skip link-local addresses: an interface has
-    // only one, so the kernel picks the right source for replies without a dedicated socket.
+    // Skip an address if its IP family differs from that of the wildcard socket. Also skip link-local addresses. An
+    // interface has only one, so the kernel picks the right source for replies without a dedicated socket.
     if (isIPv6(local) !== isIPv6(this.#at.address) || local.startsWith('fe80:')) return;
     if (this.#addresses.has(local) || this.#addresses.size >= LOCAL_SOCKETS_MAX) return;
     this.#addresses.add(local);

@@ -22,10 +22,10 @@ export interface HoldClaim {
 }
 
 /**
- * Limits the bytes that are buffered from streams that the fence must check before it forwards them. If several
- * incomplete streams filled the budget, none of them could finish. So the budget reserves capacity for one whole
- * stream, and only one stream at a time may use that reserve. Each stream may exceed the budget by one read. Once a
- * peer has used its share, its streams proceed one at a time.
+ * The fence buffers some streams so that it can check them before it forwards them. This budget limits the total of
+ * buffered bytes. If several incomplete streams filled the budget, none of them could finish. So the budget reserves
+ * capacity for one whole stream, and only one stream at a time may use that reserve. Each stream may exceed the budget
+ * by one read. Once a peer's streams use a quarter of the unreserved capacity, they proceed one at a time.
  */
 export class HoldBudget {
   readonly #sharedBytes: number;
@@ -105,8 +105,9 @@ export class HoldBudget {
       if (this.#hasRoom(claim)) this.#resume(claim);
       else if (next === undefined || (!this.#isWithinShare(next) && this.#isWithinShare(claim))) next = claim;
     }
-    // Give the reserve to `next`, the best of the streams that are still waiting. Check again first: the callbacks that
-    // ran in the loop may have released `next`, or taken the reserve.
+    // Give the reserve to `next`. It is the oldest waiting stream whose peer is within its share of the budget, or else
+    // simply the oldest. Check again first: the callbacks that ran in the loop may have released `next`, or taken the
+    // reserve.
     if (next?.waiting !== true || this.#reserveUser !== undefined) return;
     this.#reserveUser = next;
     this.#resume(next);
@@ -181,9 +182,9 @@ export interface AnnouncedClaim {
 const NOTHING_ANNOUNCED: AnnouncedClaim = { release: () => undefined };
 
 /**
- * Limits the memory that open streams make their receiver allocate. memberlist allocates according to the counts and
- * lengths that a message announces (StreamShield). Freed capacity goes to the oldest waiting stream that fits. Each
- * peer may use only a share of the budget.
+ * Limits the memory that memberlist allocates for the streams that it is receiving. A message declares counts and
+ * lengths, and memberlist allocates memory according to those numbers (see StreamShield). When capacity becomes free,
+ * it goes to the oldest waiting stream that fits. Each peer may use only a share of the budget.
  */
 export class AnnouncedBudget {
   readonly #totalBytes: number;

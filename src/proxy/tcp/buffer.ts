@@ -19,14 +19,14 @@ export interface HoldSettings {
   readonly timers: Timers;
   readonly limits: Pick<PathLimits, 'holdTimeoutMs' | 'holdBytes'>;
   readonly budgets: StreamBudgets;
-  /** The remote member's address. The stream counts towards its share of the budgets. */
+  /** The remote member's address. The stream's memory counts towards this address's share of the budgets. */
   readonly peer: string;
 }
 
 /**
- * What one buffered stream has claimed from the two budgets in budget.ts. The claim for its buffered bytes is released
- * once they have been written. The claim for the memory that its message makes the receiver allocate is released when
- * the stream ends.
+ * The memory that one buffered stream has reserved in the two budgets in budget.ts. One reservation covers the buffered
+ * bytes, and is released once they have been written. The other covers the memory that the receiver allocates for the
+ * message, and is released when the stream ends.
  */
 export interface Held {
   /** Signals that the buffered bytes have been written. */
@@ -35,7 +35,7 @@ export interface Held {
   close(): void;
 }
 
-/** The base class of HeldRequest and HeldAnswer. Calls either `ready` or `refused`, once. */
+/** The base class of HeldRequest and HeldAnswer. Each instance makes one call, either to `ready` or to `refused`. */
 export abstract class Hold implements Held {
   protected readonly settings: HoldSettings;
   /**
@@ -48,8 +48,8 @@ export abstract class Hold implements Held {
   #bytes = 0;
   #waiting = false;
   /**
-   * `room` means that reading is complete, but the budget has no capacity yet for the memory that the message
-   * announces.
+   * `room` means that reading is complete, but the stream is waiting for capacity. The budget cannot yet cover the
+   * memory that the receiver will allocate for the message.
    */
   #state: 'reading' | 'room' | 'settled' = 'reading';
 
@@ -60,7 +60,10 @@ export abstract class Hold implements Held {
   /** Pause and resume reading. */
   protected abstract pause(): void;
   protected abstract resume(): void;
-  /** Called when the scan is done, with or without an exploit, and the announced memory has been reserved. */
+  /**
+   * Called when the scan is done, whether or not it found an exploit. By then, the memory that the receiver will
+   * allocate for the message has been reserved in the budget.
+   */
   protected abstract ready(): void;
   protected abstract refused(reason: HoldRefusal): void;
 
@@ -142,11 +145,14 @@ export abstract class Hold implements Held {
   }
 }
 
-/** Receives the result of a HeldRequest. Exactly one method is called, once, possibly before `start` returns. */
+/**
+ * Receives the result of a HeldRequest. The HeldRequest makes exactly one call to this handler. That call may happen
+ * before `start` returns.
+ */
 export interface HeldRequestHandler {
   /**
-   * The scan is done and the socket is paused. The handler must close `held` when the stream ends. `ended` is true if
-   * the request is known to be complete.
+   * Called when the scan of the request is done. The socket is paused at this point. The handler must close `held` when
+   * the stream ends. `ended` is true if the whole request is known to have arrived.
    */
   requestHeld(held: Held, ended: boolean): void;
   requestRefused(reason: HoldRefusal): void;
@@ -155,7 +161,8 @@ export interface HeldRequestHandler {
 }
 
 /**
- * Reads the client's socket until the scan is done. From `start` on, the caller must forward the socket's events to it.
+ * Reads the client's socket until the scan is done. After calling `start`, the caller must forward the socket's events
+ * to this object.
  */
 export class HeldRequest extends Hold implements SocketOwner {
   readonly #socket: StreamSocket;
@@ -223,9 +230,9 @@ export class HeldRequest extends Hold implements SocketOwner {
 }
 
 /**
- * Returns a flow that buffers a response, then forwards it. `release` returns the bytes to write in place of the
- * buffered ones. If `release` aborts the stream, it returns undefined. `onHeld` receives a Held, which the caller must
- * close when the stream ends.
+ * Returns a Flow that buffers a response and then forwards it. `release` returns the bytes to write in place of the
+ * buffered ones, or undefined if it has aborted the stream. `onHeld` receives the stream's memory reservation. The
+ * caller must close that reservation when the stream ends.
  */
 export function holding(
   settings: HoldSettings,
@@ -242,8 +249,8 @@ export function holding(
 class HeldAnswer extends Hold implements Flow {
   readonly #sink: FlowSink;
   /**
-   * Returns the bytes to forward. It is called only once and then cleared, because its closure may retain a lot of
-   * memory while this object lives as long as the stream.
+   * Returns the bytes to forward. This field is cleared after its only call. The closure may retain a lot of memory,
+   * and would otherwise live as long as the stream.
    */
   #release: (() => readonly Uint8Array[] | undefined) | undefined;
   #flowing = false;

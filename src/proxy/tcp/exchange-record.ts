@@ -58,8 +58,8 @@ export class ExchangeRecord {
   }
 
   /**
-   * Whether the fence must confirm that the address that the app dials still belongs to the expected member, before it
-   * sends broadcasts or ring state there. The address may have been reassigned to another pod.
+   * Whether the fence must check who is at the destination address before it forwards the app's broadcasts or ring
+   * state. The address may have been reassigned from the expected member to another pod.
    */
   checksMember(): boolean {
     return this.#stream.direction === 'outbound' && this.#context.admission().asksMembers;
@@ -77,12 +77,15 @@ export class ExchangeRecord {
     this.#peer.wasTagged = isTagged;
   }
 
-  /** Describes the peer for a lookup. */
+  /** Returns the details that the fence needs to look up the identity of this stream's peer. */
   unclearPeer(mayHaveLeft: boolean, isUrgent = false): UnclearPeer {
     return unclearPeerOf(this.#stream.peer, this.#stream.direction, true, mayHaveLeft, isUrgent);
   }
 
-  /** Evaluates, counts and reports the stream. Call it only once. `isProbe` is true for a ping. */
+  /**
+   * Decides whether to allow the stream, and counts and reports the decision. Call it only once. `isProbe` is true if
+   * the stream carries a memberlist ping.
+   */
   judge(
     header: StreamHeader,
     bytes: number,
@@ -98,7 +101,10 @@ export class ExchangeRecord {
     return decision;
   }
 
-  /** Counts and reports an exploit that was found only after the stream was forwarded, which happens at `observe`. */
+  /**
+   * Counts and reports a malicious payload that the fence detected only after it had forwarded the stream. This happens
+   * at the `observe` stage.
+   */
   judgeLate(reason: LateReason): void {
     if (this.#verdict !== undefined) judgeLate(this.#context, this.#verdict.frame, this.#verdict.decision, reason);
   }
@@ -129,13 +135,16 @@ export class ExchangeRecord {
     return this.#judged === undefined && this.#headerAtMs !== undefined ? PROGRESS.held : PROGRESS.idle;
   }
 
-  /** Counts and reports a stream that is evicted for another one, unless it was already rejected. */
+  /**
+   * Counts and reports a stream that the fence closes to make room for another stream. Does nothing if the stream was
+   * already rejected.
+   */
   displaced(reason: LimitedReason): void {
     if (this.#judged === undefined) refuseUnreadStream(this.#context, this.#stream, reason);
     else if (this.progress() === PROGRESS.passing) this.cut(reason);
   }
 
-  /** Records that the other side has accepted the connection. */
+  /** Records that the stream's destination has accepted the fence's connection. */
   connected(): void {
     this.#connected = true;
     this.#noteForwarded();
@@ -158,8 +167,8 @@ export class ExchangeRecord {
   }
 
   /**
-   * Counts and reports a stream that was aborted during forwarding. If the stream was never evaluated, its client sent
-   * no bytes. Such a stream is treated as a port probe, and is not counted.
+   * Counts and reports a stream that was aborted during forwarding. Does nothing if the fence has made no decision on
+   * the stream. In that case the client sent no bytes, and is assumed to have only checked that the port is open.
    */
   cut(reason: RejectReason): void {
     if (this.#judged === undefined) return;
@@ -167,7 +176,9 @@ export class ExchangeRecord {
     this.#report(this.#judged, reason);
   }
 
-  /** Describes the frame for inspection. */
+  /**
+   * Returns the metadata that gossip inspection needs about this stream, such as its direction, peer and cluster label.
+   */
   source(header: StreamHeader, rejected: boolean, answer: boolean): FrameSource {
     const { direction, peer } = this.#stream;
     const { transport, kind, label } = header;
@@ -204,7 +215,10 @@ export class ExchangeRecord {
     };
   }
 
-  /** Records the forwarding delay, once, when the stream has passed and the other side is connected. */
+  /**
+   * Records the forwarding delay as soon as the fence has both allowed the stream and connected to its destination. The
+   * delay is recorded only once.
+   */
   #noteForwarded(): void {
     if (this.#verdict === undefined || !this.#connected || this.#forwarded || this.#headerAtMs === undefined) return;
     this.#forwarded = true;

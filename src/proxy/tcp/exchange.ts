@@ -33,15 +33,15 @@ const NO_BYTES = Buffer.alloc(0);
 const NOBODY: SocketOwner = new IdleOwner();
 
 /**
- * Before dialling a member, the fence may have pinged it to confirm that it still has its address. That confirmation
- * stays valid only if the dial takes at most this long, because during a slower dial the address may have been
- * reassigned.
+ * Before it dials a member, the fence may have pinged the member to confirm that the address has not been reassigned.
+ * The confirmation stays valid only if the dial takes at most this long. During a slower dial, another pod may have
+ * taken over the address.
  */
 const PROMPT_CONNECT_MS = 20;
 
 /**
- * The largest dskit packet that is sent without a relay or a timeout. The kernel accepts this much in one write, even
- * under memory pressure.
+ * A complete dskit packet of up to this size is sent in a single write, without setting up a two-way relay or a
+ * timeout. The kernel accepts this much in one write, even under memory pressure.
  */
 const ONE_WAY_MAX_BYTES = 4_096;
 
@@ -57,7 +57,9 @@ interface Passing {
   /** The request bytes that were already read, in the form in which they are to be sent. */
   readonly first: readonly Uint8Array[];
   readonly request: FlowOf;
-  /** The bytes of `first` as they were received, without the label header. Used for inspection. */
+  /**
+   * The request bytes that were already read, as they were received but without the label header. Used for inspection.
+   */
   readonly seen: readonly Uint8Array[];
   /** The dskit packet after its label, if it was buffered completely. */
   readonly packet: Uint8Array | undefined;
@@ -77,8 +79,8 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
   #pod: Endpoint | undefined;
   #podsAsked = 0;
   /**
-   * The current handler for the events of both sockets: the header reader, a HeldRequest, the relay, or the drain of a
-   * rejected stream.
+   * The object that currently handles the events of both sockets. Depending on the phase, it reads the header, buffers
+   * the request (HeldRequest), relays the stream, or discards the rest of a rejected stream.
    */
   #phase: SocketOwner = NOBODY;
   #upstream: StreamSocket | undefined;
@@ -91,9 +93,15 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
   #onceConnected: (() => void) | undefined;
   /** Whether the exchange has already waited for a lookup of its peer (`#wait`). */
   #waited = false;
-  /** Whether the exchange has already waited for the app to confirm the stream's label. */
+  /**
+   * Whether the exchange has already waited while the fence checked if the app has changed its cluster label
+   * (`#waitForApp`).
+   */
   #waitedForApp = false;
-  /** Whether the request must reach no one but the member that the app dialled (`#needsMember`). */
+  /**
+   * Whether the request may be delivered only to the member that the app dialled, and not to a new owner of that
+   * address. See `#needsMember`.
+   */
   #isForMember = false;
   /** Parses the header at `observe`, while the bytes are being relayed. */
   #headerTap: ((chunk: Uint8Array, ended: boolean) => void) | undefined;
@@ -244,8 +252,8 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
     if (this.#waitedForApp || this.#stream.direction === 'inbound' || !isReadable) return false;
     if (!isUnexpectedLabel(context.snapshot().settings, context.label, label)) return false;
     this.#waitedForApp = true;
-    // The fence is about to query the app. That query must be encrypted if the app encrypts its gossip. This may be the
-    // app's first frame, so record now whether the frame is encrypted.
+    // The fence is about to query the app to check its cluster label. If the app encrypts its gossip, the query must be
+    // encrypted too. This may be the first frame from the app, so record now whether it is encrypted.
     noteDialOfApp(context, kind, head.subarray(bodyAt));
     const peer = {
       ...this.#record.unclearPeer(false),
@@ -264,15 +272,17 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
   headerRead(header: StreamHeader, head: Buffer): void {
     if (this.#waitForApp(header, head, () => this.headerRead(header, head))) return;
     if (this.#redirectToPod() && !this.#socket.destroyed) {
-      // The app is joining itself. Relay the stream unchanged, as happens when the app dials its own address.
+      // The ClusterIP leads back to the app's own pod. Relay the stream unchanged, just as if the app had dialled its
+      // own address.
       this.#relay([head], passing, passing, false);
       return;
     }
     const isProbe = isPingStream(header, head);
     const { reason } = this.#record.preview(header, isProbe);
     const checksMember = this.#record.checksMember();
-    // Only requests that may carry broadcasts or ring state need a check that the member still has its address. For a
-    // dskit packet that is known only once it has been read completely, so its check is deferred to `requestHeld`.
+    // If a request may carry broadcasts or ring state, the fence must check that the member still has its address. The
+    // fence cannot tell what a dskit packet carries until it has read the whole packet. So for a packet, `requestHeld`
+    // does the check later.
     const checksLater = checksMember && header.kind === 'packet';
     const checksNow = checksMember && !checksLater && !isProbe && reason === undefined && !this.#expectsTag();
     const isRejected = reason !== undefined && !(checksLater && reason === 'peer_changed');
@@ -293,7 +303,10 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
     }
   }
 
-  /** Counts the stream. A connection that never sent a byte is a port probe, not a frame, and is not counted. */
+  /**
+   * Adds the stream to the traffic counters. A connection that never sent a byte was only testing whether the port is
+   * open, so it is not counted.
+   */
   headerGone(header: StreamHeader | undefined, head: Buffer): void {
     if (header === undefined || this.#isDisplaced) return;
     this.#record.judge(header, head.length, isPingStream(header, head));
@@ -344,18 +357,23 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
   }
 
   /**
-   * Whether to rely on the TCP handshake to identify the member. The fence never relies on it for a pod behind a
-   * ClusterIP. It pings such a pod first, so that it can choose another pod if this one has died.
+   * Whether the fence can skip the ping before it dials, because the TCP handshake will identify the member. Always
+   * false for a pod behind a ClusterIP. The fence pings such a pod first, so that it can choose another pod if the
+   * first one has died.
    */
   #expectsTag(): boolean {
     return this.#pod === undefined && this.#record.expectsTag();
   }
 
-  /** Whether the request may carry broadcasts or ring state. Only the member that the app dialled may receive those. */
+  /**
+   * Whether the request may carry broadcasts or the state that a push/pull exchanges. Such data must reach only the
+   * member that the app dialled.
+   */
   #needsMember({ kind }: StreamHeader, scan: StreamScan | undefined, isProbe = false): boolean {
     if (!this.#record.checksMember()) return false;
-    // If the TCP handshake will identify the member anyway, assume that the packet has broadcasts. That assumption is
-    // cheaper than decoding the packet.
+    // A packet with broadcasts needs proof that the right member accepted the connection. If the TCP handshake will
+    // provide that proof anyway (protocol/ring-tag.ts), assume that the packet has broadcasts. That is cheaper than
+    // decoding it.
     return kind === 'packet' ? this.#record.expectsTag() || scan?.hasBroadcasts() === true : !isProbe;
   }
 
@@ -387,8 +405,8 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
       const front = rewriteHead(header, head, rewrite, this.#headerToAdd());
       if (rest !== undefined)
         this.#pass(header, { first: inFewWrites(header, [...front, ...rest]), request: passing, seen, packet, ended });
-      // Quarantine has removed the whole request, and has counted the removal. There is nothing left to send, so do not
-      // dial.
+      // Quarantine filtered out everything in the request, and has already updated the counters. There is nothing left
+      // to send, so do not dial.
       else reset(this.#socket);
     }
   }
@@ -406,7 +424,10 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
     this.#phase = rejectStream(this.#socket, { header, direction, reason, seal, watch, timers }, settings);
   }
 
-  /** Forwards a dskit packet that no rule needs to scan. It is rewritten on the fly. */
+  /**
+   * Forwards a dskit packet without buffering it, because no rule needs to scan its content. The label is rewritten as
+   * the bytes pass through.
+   */
   #passPacket(header: StreamHeader, head: Buffer, rewrite: Rewrite, seen: readonly Uint8Array[]): void {
     const transform = packetTransform(header, rewrite, this.#headerToAdd());
     const first = transform.push(head);
@@ -441,7 +462,10 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
     this.#relay([], passing, passing, false);
   }
 
-  /** Starts inspecting an observed stream once its header has been forwarded. Returns whether this call started it. */
+  /**
+   * At `observe`, starts inspecting the stream once its header has been forwarded. Returns true if this call started
+   * the inspection.
+   */
   #watchObserved(): boolean {
     if (this.#observed === undefined) return false;
     const { header, seen } = this.#observed;
@@ -474,7 +498,7 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
         onFirstWritten: () => this.#inspection.firstWritten(),
         onRequest: (chunk) => {
           this.#headerTap?.(chunk, false);
-          // The header tap may have just rejected the stream.
+          // `#headerTap` evaluates the header once it is complete, so the call above may have rejected the stream.
           if (!this.#socket.destroyed) this.#record.count(chunk.length);
         },
         onAnswer: (chunk) => this.#record.count(chunk.length),
@@ -491,7 +515,8 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
         },
         onAnswerEnd: () => this.#inspection.answerEnded(),
         onCut: (reason) => {
-          // If the header of an observed stream is incomplete, evaluate the part that arrived.
+          // At `observe`, the stream may be cut before its header is complete. Evaluate the part of the header that
+          // arrived.
           this.#headerTap?.(NO_BYTES, true);
           this.#record.cut(reason);
         },
@@ -521,10 +546,11 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
   }
 
   /**
-   * Calls `start` once it is certain that the expected member accepted the connection. The evidence is either the
-   * ring's tag, which a member announces as its TCP window size in the handshake (protocol/ring-tag.ts), or a ping. A
-   * ping from before the dial counts only if the dial was fast. TCP retries a SYN for seconds, and the address may have
-   * been reassigned to another pod in that time.
+   * Calls `start` once it is certain that the expected member accepted the connection. There are two kinds of proof:
+   * - The handshake has the ring's tag as its TCP window size. The tag is a number derived from the ring's name
+   *   (protocol/ring-tag.ts).
+   * - The member responds to a ping. A ping from before the dial counts only if the dial was fast. TCP retries a SYN
+   *   for seconds, and another pod may have taken over the address in that time.
    */
   #confirmMember(upstream: StreamSocket, start: () => void): void {
     const { context, settings } = this.#parts;
@@ -602,7 +628,10 @@ function inFewWrites({ transport }: StreamHeader, first: readonly Uint8Array[]):
   return bytes > JOINED_MAX_BYTES ? first : [Buffer.concat(first, bytes)];
 }
 
-/** Returns the transform for a dskit packet, from its first byte on. `labelHeader` comes from encodeLabelHeader. */
+/**
+ * Returns the transform that forwards a dskit packet. Pass it the whole stream, including the header. `labelHeader`
+ * comes from encodeLabelHeader.
+ */
 function packetTransform(header: StreamHeader, rewrite: Rewrite, labelHeader: Uint8Array): Transform {
   return rewrite === 'keep' ? capPacket(header) : createDskitRewriter({ header, rewrite, labelHeader });
 }

@@ -24,8 +24,8 @@ export interface HeaderHandler {
 const NO_BYTES = Buffer.alloc(0);
 
 /**
- * Reads until the header is known. From `start` on, the caller must forward the socket's events to it. Buffers at most
- * STREAM_HEADER_MAX_BYTES plus one chunk.
+ * Reads from a socket until the stream's header is known. After calling `start`, the caller must forward the socket's
+ * events to this reader. The reader buffers at most STREAM_HEADER_MAX_BYTES plus one chunk.
  */
 export class HeaderReader extends IdleOwner {
   readonly #transport: TransportSetting;
@@ -113,10 +113,12 @@ export function hasMessage({ transport, malformed }: StreamHeader): boolean {
 }
 
 /**
- * Whether the stream is a ping, based on the header and the first bytes after it. An encrypted ping is detected later
- * (StreamScan.isProbe). Pings are singled out because they are no evidence of whether the sender's app uses labels. A
- * labelled ping may come from the sender's fence instead of its app (protocol/messages.ts). memberlist itself pings
- * over TCP only when its UDP pings fail (state.go `probeNode`).
+ * Whether the stream is a ping, judging by the header and the first bytes after it. An encrypted ping is detected later
+ * (StreamScan.isProbe).
+ *
+ * Pings need special handling, because a ping does not show whether the sender's app uses a cluster label. A labelled
+ * ping may come from the sender's fence instead of its app (protocol/messages.ts). memberlist itself pings over TCP
+ * only when its UDP pings fail (state.go `probeNode`).
  */
 export function isPingStream({ kind, messageType, bodyAt }: StreamHeader, head: Uint8Array): boolean {
   return kind === 'stream' ? messageType === MESSAGE_TYPE.ping : isFencePing(head.subarray(bodyAt));

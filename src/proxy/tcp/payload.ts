@@ -86,7 +86,10 @@ export class StreamPayload {
     return new PacketScan({ receivedLabel, labelHeader, md5: this.#parts.md5, payload });
   }
 
-  /** Returns the flow that the response goes through. `cut` resets both sides. */
+  /**
+   * Returns a factory for the Flow that relays the response, and that scans the response first if a rule needs it.
+   * `cut` resets the connections to both the client and the server.
+   */
   answerFlow(header: StreamHeader, cut: () => void): FlowOf {
     const scan = this.#scanAnswer(header);
     if (scan === undefined) return passing;
@@ -119,10 +122,12 @@ export class StreamPayload {
   }
 
   /**
-   * Returns a function that encrypts the fence's error response to a rejected stream, so that the client can read it.
-   * Undefined if the request was not encrypted, or the fence has no keys. If the fence decrypted the request, the
-   * response is encrypted in the same way. A stream that is rejected for its label is never decrypted, so its response
-   * uses the ring's current key, with the associated data that matches the stream's label.
+   * Returns a function that encrypts the fence's error response to a rejected stream, so that the client can read the
+   * response. Undefined if the request was not encrypted, or if the fence has no keys.
+   *
+   * If the fence decrypted the request, the function encrypts the response in the same way as the request. But the
+   * fence never decrypts a stream that it rejects for its label. The function then uses the ring's current key, and the
+   * AES-GCM associated data that matches the stream's label.
    */
   sealerOf(header: StreamHeader, scan: StreamScan | undefined): ((answer: Uint8Array) => Uint8Array) | undefined {
     const { payload, snapshot } = this.#parts.context;
@@ -148,7 +153,7 @@ export class StreamPayload {
     this.#held[0]?.written();
   }
 
-  /** Starts inspecting a stream that passes. `seen` contains the bytes read so far after the label. */
+  /** Starts inspecting a stream that the fence forwards. `seen` contains the bytes read so far after the label. */
   watchPassing(header: StreamHeader, seen: readonly Uint8Array[]): void {
     if (!hasMessage(header)) {
       if (this.observes()) inspectHead(this.#parts.context.payload, this.#record.source(header, false, false), seen[0]);
@@ -162,8 +167,8 @@ export class StreamPayload {
   }
 
   /**
-   * Submits a dskit packet for inspection, after the packet was fully buffered and has passed. `body` is the part after
-   * its label.
+   * Submits a dskit packet for inspection, after the fence has buffered all of it and let it through. `body` is the
+   * part after the packet's label.
    */
   passed(header: StreamHeader, body: Uint8Array): void {
     const { payload } = this.#parts.context;
@@ -267,8 +272,8 @@ export class StreamPayload {
   }
 
   /**
-   * Returns the bytes to send in place of a buffered response. Responses never have a label header, however they are
-   * encrypted.
+   * Returns the bytes to send in place of a buffered response. A response never has a label header, regardless of how
+   * it is encrypted.
    */
   #releaseAnswer(scan: StreamScan): readonly Uint8Array[] | undefined {
     const { context } = this.#parts;
@@ -327,8 +332,8 @@ export class StreamPayload {
 }
 
 /**
- * Some connections carry no readable gossip. Submits the first bytes of such a connection for inspection. Inspection
- * identifies the kind of traffic, and adds the result to the rejection.
+ * Submits the first bytes of a connection that carries no readable gossip for inspection. Inspection identifies the
+ * kind of traffic, and adds that kind to the record of the rejected connection.
  */
 export function inspectHead(payload: PayloadAccess, source: FrameSource, head: Uint8Array = NO_BYTES): void {
   const tap = payload.stream(source);
@@ -346,7 +351,8 @@ export interface Watch {
 }
 
 /**
- * Feeds a stream of messages to the exploit scan. Also feeds the stream to inspection, until inspection needs no more.
+ * Returns a Watch that passes a stream's bytes to the exploit scan (`late`). It also passes them to inspection (`tap`),
+ * for as long as inspection wants more bytes.
  */
 function watchStream(source: FrameSource, tap: StreamTap | undefined, late: LateScan | undefined): Watch {
   const interest = createStreamInterest(source);

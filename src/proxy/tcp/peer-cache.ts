@@ -2,9 +2,9 @@
 import { CachedPeer } from '../judge.ts';
 
 /**
- * The maximum number of cached peers in each direction. Each peer takes half a kilobyte. A whole ring must fit in the
- * cache, because the cache records which members identify themselves in the TCP handshake. After a member is evicted,
- * the fence has to ping that member before the next broadcast.
+ * The maximum number of cached peers in each direction. Each peer takes half a kilobyte. The cache records which peers
+ * have shown that they are members, by sending the ring's tag in the TCP handshake (protocol/ring-tag.ts). If a member
+ * is evicted, the fence has to ping that member before the next broadcast. So a whole ring must fit in the cache.
  */
 const PEERS_MAX = 10_000;
 

@@ -26,7 +26,10 @@ export interface RejectedStream {
   readonly reason: RejectReason;
   /** Encrypts the response to an encrypted request. Undefined if the request is not encrypted, or there are no keys. */
   readonly seal: ((answer: Uint8Array) => Uint8Array) | undefined;
-  /** Inspects the drained bytes. It has already received the bytes that were read earlier. */
+  /**
+   * Inspects the rest of the request while the fence reads and discards it. `watch` has already received the start of
+   * the request.
+   */
   readonly watch: Watch | undefined;
   readonly timers: Timers;
 }
@@ -56,9 +59,9 @@ export function rejectStream(socket: StreamSocket, stream: RejectedStream, setti
 }
 
 /**
- * Whether the client sent an Alertmanager STREAM frame, and so will read a response. Any other Alertmanager client
- * might only write packets, and would never see an error frame. The fence resets such a connection instead, which makes
- * the client reconnect.
+ * Whether the client sent an Alertmanager STREAM frame, which means that it will read a response. An Alertmanager
+ * client that sent no such frame might only write packets, and so never see an error frame. The fence resets that
+ * client's connection instead, which makes the client reconnect.
  */
 function isAlertmanagerStream({ transport, labelAt }: StreamHeader): boolean {
   return transport === 'alertmanager' && labelAt > 0;

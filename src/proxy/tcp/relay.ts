@@ -24,7 +24,7 @@ export interface Flow {
   isOpen?(): boolean;
 }
 
-/** The other side of the relay, as a flow sees it. */
+/** The output of a Flow. The Flow uses it to write to the destination socket, and to control the relay. */
 export interface FlowSink {
   /** Writes the bytes, and calls `written` once the kernel has them. Does nothing if the destination is closed. */
   write(bytes: Uint8Array, written?: () => void): void;
@@ -55,7 +55,7 @@ export interface Transform {
   end(): Parsed<readonly Uint8Array[], MalformedReason>;
 }
 
-/** Passes bytes through a transform. If it refuses them, both sides are reset. */
+/** Passes bytes through a transform. If the transform reports malformed input, both sockets of the relay are reset. */
 export function transforming(transform: Transform): FlowOf {
   return (sink) => {
     const pass = (out: Parsed<readonly Uint8Array[], MalformedReason>): boolean => {
@@ -91,7 +91,7 @@ export interface Relayed {
   /** Called when bytes arrive, before they are forwarded. */
   onRequest(chunk: Uint8Array): void;
   onAnswer(chunk: Uint8Array): void;
-  /** Called with the same bytes after they were forwarded or buffered. */
+  /** Called after the bytes from `onRequest` or `onAnswer` were forwarded or buffered. */
   afterRequest(chunk: Uint8Array): void;
   afterAnswer(chunk: Uint8Array): void;
   /**

@@ -37,8 +37,8 @@ export interface ReleaseAs {
   /** Whether a label header precedes the message. */
   readonly labelled: boolean;
   /**
-   * Which associated data to use when a decrypted message is re-encrypted: the label, or none. If undefined, the same
-   * choice as in the received message.
+   * The AES-GCM associated data with which to re-encrypt a decrypted message: either the label, or none. If undefined,
+   * the scan makes the same choice as the sender of the message did.
    */
   readonly form: SealForm | undefined;
 }
@@ -115,7 +115,10 @@ export abstract class StreamScan {
     return false;
   }
 
-  /** Whether the message is a packet with a probe that can be sent without the broadcasts (PacketPayload.isUrgent). */
+  /**
+   * Whether the message is a packet whose failure detection probe can be sent at once, without the gossip broadcasts
+   * that the packet also carries (PacketPayload.isUrgent).
+   */
   isUrgent(): boolean {
     return false;
   }
@@ -179,7 +182,7 @@ export function needsScan({ shield, quarantine, keyring }: StreamRules, messageT
   return shield || quarantine !== undefined;
 }
 
-/** Creates a scan for the message of a native stream. */
+/** Creates a scan for the message of a stream that uses memberlist's own TCP protocol. */
 export function createStreamScan(rules: StreamRules): StreamScan {
   return new MessageScan(rules);
 }

@@ -21,7 +21,10 @@ const TRUST = { unknown: 0, admitted: 1, proven: 2 } as const;
 /** The number of ranks (`rankOf`): two for each of the three trust levels. */
 const RANKS = 6;
 
-/** The most connections that a member needs at once. It runs a push/pull, a ping, and dskit's three packet writers. */
+/**
+ * An upper bound on the connections that a member needs at once. A member may be running a push/pull, a ping, and
+ * dskit's three packet writers at the same time.
+ */
 const USUAL_STREAMS = 8;
 
 /**
@@ -87,7 +90,8 @@ export class Slots<C extends { progress(): Progress }> {
   }
 
   /**
-   * Returns the connection to evict for a new one from `address`, or undefined if all open connections have priority.
+   * Returns the connection to evict for a new one from `address`. Undefined if the new connection's priority is too low
+   * to evict any open connection.
    */
   yieldingTo(address: string, view: number): Slot<C> | undefined {
     const newcomer = { address, trust: trustOf(view), streams: this.heldBy(address) + 1 };
@@ -95,8 +99,8 @@ export class Slots<C extends { progress(): Progress }> {
   }
 
   /**
-   * Chooses a connection to evict from those that `mayGo` allows. The connection with the least progress wins. Ties go
-   * to the lowest rank, and then to the oldest connection.
+   * Chooses a connection to evict from those that `mayGo` allows. It chooses the connection with the least progress
+   * (PROGRESS). In a tie, it chooses the peer with the lowest priority (`rankOf`), and then the oldest connection.
    */
   #leastWorth(mayGo: (holder: Holder, progress: Progress) => boolean): Slot<C> | undefined {
     let found: Slot<C> | undefined;
@@ -117,9 +121,10 @@ export class Slots<C extends { progress(): Progress }> {
 function yields(holder: Holder, progress: Progress, newcomer: Holder): boolean {
   const lead = rankOf(newcomer) - rankOf(holder);
   if (lead > 0 || (lead === 0 && progress !== PROGRESS.passing)) return true;
-  // A newcomer without a higher priority may still evict the holder, if only the holder has more than USUAL_STREAMS
-  // connections. Otherwise a few trusted peers could use up all slots and lock out a new member, which is unknown until
-  // the fence has read its label. An unknown newcomer may evict only an idle connection in this way.
+  // The new peer does not have a higher priority than the existing peer (`holder`). It may still evict a connection if
+  // the existing peer has more than USUAL_STREAMS connections and the new peer does not. Without this rule, a few
+  // trusted peers could use up all slots and lock out a new member, because a member is unknown until the fence has
+  // read its label. An unknown peer may evict only an idle connection in this way.
   return holdsMany(holder) && !holdsMany(newcomer) && (progress === PROGRESS.idle || newcomer.trust !== TRUST.unknown);
 }
 

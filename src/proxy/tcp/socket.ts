@@ -50,7 +50,10 @@ export interface Resettable {
   resetAndDestroy(): this;
 }
 
-/** A socket reads nothing while it is paused or has no owner. A half-close leaves the other half open. */
+/**
+ * A socket reads nothing while it is paused or has no owner. After a FIN in one direction, the other direction stays
+ * open.
+ */
 export interface StreamSocket extends Resettable {
   owner?: SocketOwner | undefined;
   /** Whether `onClose` was called, or is about to be. */
@@ -102,9 +105,10 @@ export function reset(socket: Resettable): void {
 type FinSource = Pick<StreamSocket, 'writableEnded' | 'destroyed' | 'endIsFin' | 'write'>;
 
 /**
- * Calls `onFin` if the end that `socket` reported is really a FIN. When a reset arrives together with data, libuv
- * reports the reset as an orderly end (uv__stream_io, POLLHUP after a partial read). This function detects that case
- * with an empty write. After a reset the write fails, and the socket reports an error instead.
+ * Call this when `socket` reports the end of its input. It calls `onFin` only if the peer really sent a FIN. When a
+ * reset arrives together with data, libuv reports the reset as an orderly end (uv__stream_io, POLLHUP after a partial
+ * read). This function detects that case with an empty write. After a reset the write fails, and the socket reports an
+ * error instead.
  *
  * The function skips the write in two cases, and treats the end as a FIN. The first case is that the fence has already
  * ended its own side, so nothing can be written. The second case is a socket with `endIsFin`, which means a raw socket

@@ -23,8 +23,8 @@ export interface Connection {
   start(onDone: () => void): void;
   progress(): Progress;
   /**
-   * Resets both sides immediately. If the connection is being evicted, `reason` is the limit that was reached, and the
-   * eviction is counted and reported.
+   * Immediately resets the connections to both the app and the peer. When the caller evicts a connection, it passes the
+   * limit that was reached as `reason`. The eviction is then counted and reported.
    */
   cut(reason?: LimitedReason): void;
 }
@@ -50,8 +50,8 @@ export interface Streams<S extends Resettable = StreamSocket> {
 const WATCHED_PACKETS_BYTES = 16 * 1024 * 1024;
 
 /**
- * Creates the streams of one fence, for plain connections only. createNodeStreams also terminates TLS and splits
- * Alertmanager's connections. `health` is shared with all other code that dials the app.
+ * Creates the manager of one fence's TCP connections. It handles only plain connections: for TLS and Alertmanager, use
+ * createNodeStreams. `health` is shared with all other code that dials the app.
  */
 export function createStreams(
   context: FenceContext,

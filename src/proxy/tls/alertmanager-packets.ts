@@ -151,8 +151,8 @@ export class AlertmanagerPackets implements Connection {
   }
 
   /**
-   * Waits for more bytes, for the other side to drain, or for a lookup of the peer, each with a timeout. If the sender
-   * has finished, closes both connections instead.
+   * Waits for one of three events, each with a timeout: the sender sends more bytes, the receiver reads the pending
+   * data, or the lookup of the peer finishes. If the sender has finished, closes both connections instead.
    */
   #awaitMore(): void {
     const waits = this.#pending === 'waits';

@@ -1,6 +1,7 @@
 /**
  * Handles an Alertmanager connection inside TLS. A connection carries either many packets or one stream, and its first
- * frame shows which. AlertmanagerPackets handles packets. An Exchange handles a stream, or anything else.
+ * frame shows which. A connection with packets goes to the class AlertmanagerPackets. Every other connection goes to
+ * the class Exchange, which handles streams.
  */
 import type { Socket } from 'node:net';
 import type { LimitedReason } from '../../core/policy/reason.ts';
@@ -63,7 +64,8 @@ export class AlertmanagerConnection implements Connection {
       onDone();
     };
     // If the first frame is not complete in time, hand the connection to an Exchange (the handler for streams). The
-    // Exchange counts the missing header, or closes the connection silently if the client never sent a byte.
+    // Exchange counts it as a connection with a missing header. If the client never sent a byte, the Exchange closes
+    // the connection silently instead.
     const timer = setTimeout(() => proceed(this.#exchange), this.#parts.settings.limits.headerTimeoutMs);
     socket.on('data', onData).once('end', onEnd).once('close', onClose);
     socket.resume();

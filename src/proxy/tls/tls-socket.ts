@@ -1,19 +1,19 @@
 /**
  * TLS server and client sockets that differ from those of Node.js in three ways.
  *
- * First, they end only on close_notify, and any other end is an 'error'. Node.js treats a bare FIN under TLS as an
- * orderly end, although an attacker can forge a FIN. Go's crypto/tls reports a bare FIN as unexpected (conn.go `Read`).
- * If the fence turned it into an orderly end, dskit would deliver the truncated message. So the ciphertext passes
- * through a stream that hides the connection's end from Node.js (Ciphertext). The sockets ignore anything after a
- * close_notify. Go clients close without reading the server's session tickets, and Linux turns such a close into a
- * reset.
+ * First, a socket ends normally only on close_notify. Any other end is an 'error'. Node.js treats a FIN without
+ * close_notify as a normal end, although an attacker can forge a FIN. Go's crypto/tls reports such a FIN as unexpected
+ * (conn.go `Read`). If the fence passed it on as a normal end, dskit would deliver the truncated message. So the
+ * `Ciphertext` stream hides the end of the TCP connection from Node.js. After close_notify, the socket ignores
+ * everything, even a reset. Such resets are normal: Go clients close without reading the server's session tickets, and
+ * Linux then sends a reset.
  *
  * Second, a TLS 1.3 server delays its session tickets until it has something else to write. If the client has already
- * closed, the tickets would trigger a reset. After that reset the next write would fail, and Node.js would discard the
- * data that had arrived but had not been read yet.
+ * closed, the tickets would trigger a reset. The next write would then fail, and Node.js would discard any received
+ * data that had not been read yet.
  *
- * Third, each write gets its own TLS records, because Alertmanager loses any data that shares a record with the end of
- * a frame.
+ * Third, each write gets its own TLS records. If a record contains the end of a frame, Alertmanager loses the rest of
+ * that record.
  */
 import { isIP, type Socket } from 'node:net';
 import { Duplex } from 'node:stream';
@@ -23,7 +23,7 @@ import { reset } from '../tcp/socket.ts';
 /** Which parts of a server's certificate are verified: the chain and the name, only the chain, or nothing. */
 export type VerifyServer = 'name' | 'chain' | 'none';
 
-/** The fence's certificates, and its requirements for the other side's. */
+/** The fence's certificates, and the requirements that a peer's certificate must meet. */
 export interface TlsTerms {
   /** The fence's certificate and key, and the CA. Called for every connection, because the files may have changed. */
   context(): SecureContext;
@@ -37,7 +37,10 @@ export interface TlsTerms {
   readonly serverName: string;
 }
 
-/** Creates a TLS socket over `raw` with `make`, and gives it the behaviour described at the top of this file. */
+/**
+ * Calls `make` to create a TLS socket over `raw`. The socket ends normally only on close_notify, and sends each write
+ * in its own TLS records. The comment at the top of this file explains why.
+ */
 function strictTls(raw: Socket, make: (ciphertext: Ciphertext) => TLSSocket): TLSSocket {
   let hasCloseNotify = false;
   const ciphertext = new Ciphertext(raw, (why) => {
@@ -51,7 +54,8 @@ function strictTls(raw: Socket, make: (ciphertext: Ciphertext) => TLSSocket): TL
     hasCloseNotify ||= chunk === null;
     return push(chunk, encoding);
   };
-  // This socket ends only on close_notify, so relay.ts need not confirm its FIN.
+  // This socket emits 'end' only on close_notify. So relay.ts does not need to check whether the 'end' was really a
+  // reset.
   Object.defineProperty(tls, 'endIsFin', { value: true });
   // Node.js cannot reset a TLS socket, so reset the underlying connection.
   tls.resetAndDestroy = () => {

@@ -1,12 +1,14 @@
 /**
- * Terminates TLS at the fence, so that the fence can read and enforce the cluster label inside. The fence is the TLS
- * server for the side that dialled, and the TLS client of the other side. This applies in both directions and at every
- * stage, because even `observe` must read the label to count it.
+ * Terminates TLS at the fence, so that the fence can read and enforce the cluster label inside. The fence accepts one
+ * TLS connection from the client, and opens another to the destination. It does so for inbound and outbound connections
+ * at every stage, because even `observe` must read the label to count it.
  *
- * The fence verifies certificates as the Go members do (dskit crypto/tls, Alertmanager's exporter-toolkit). It verifies
- * a server's certificate against the requested name, and verifies a client's certificate if one is required. When the
- * fence dials a peer, it requests and verifies the name that the app requested. The fence dials the app by address, so
- * it verifies only the app's certificate chain, plus the name if one is configured.
+ * The fence verifies certificates as the Go members do (dskit crypto/tls, Alertmanager's exporter-toolkit):
+ * - As a server, it verifies the client's certificate if one is required.
+ * - When it dials a peer, it requests the server name that the app requested, and verifies the certificate against that
+ *   name.
+ * - When it dials the app, it uses an address. So it verifies only the app's certificate chain, plus the server name if
+ *   one is configured.
  *
  * The fence does not pass a remote peer's SNI on to the app. Go refuses names with a trailing dot, so a remote peer
  * could otherwise make the app appear unreachable.
@@ -41,8 +43,8 @@ export interface TlsConnectionParts {
   readonly settings: StreamSettings;
   readonly terms: TlsTerms;
   /**
-   * Creates the handler for the decrypted content: `socket` is a TLS socket, and `stream.dial` opens TLS to the other
-   * side.
+   * Creates the handler for the decrypted content. `socket` is the TLS socket to the client. `stream.dial` opens a TLS
+   * connection to the destination.
    */
   inner(socket: Socket, stream: AcceptedStream<Socket>): Connection;
 }
@@ -137,9 +139,9 @@ export class TlsConnection implements Connection {
       ...this.#stream,
       dial: (to) => {
         const raw = this.#stream.dial(to).setKeepAlive(true, KEEP_ALIVE_MS);
-        // Verify the certificate against the address that the app dialled, even if the fence has redirected the stream
-        // from that ClusterIP to a pod (`to`). The app would require the same without a fence. Checking the pod's
-        // address would prove less, because another pod that reuses the address can have a certificate for it.
+        // If the app dialled a ClusterIP, the fence may have redirected the stream to a pod (`to`). Still verify the
+        // certificate against the address that the app dialled, as the app would without a fence. Checking the pod's
+        // address would be less secure, because another pod that reuses the address can have a certificate for it.
         const tls = dialTls(raw, terms, serverCheck(terms, direction, sni, peer.address));
         tls.on('error', (error) => this.#dialFailed(causeOf(error), to ?? peer));
         return tls;
@@ -148,8 +150,8 @@ export class TlsConnection implements Connection {
   }
 
   /**
-   * Reports a failed TLS handshake between the fence and the side that it dialled. Such a failure means that one of the
-   * two did not accept the other. The exchange reports failures of the TCP connection itself.
+   * Reports a failed TLS handshake between the fence and the app or peer that it dialled. Such a failure means that one
+   * of the two did not accept the other. TCP errors are ignored here, because the `Exchange` class reports them.
    */
   #dialFailed(cause: TlsCause, peer: Endpoint): void {
     if (!isTlsCause(cause)) return;
@@ -192,7 +194,7 @@ export class TlsConnection implements Connection {
     const state: MalformedReason = 'stream_unknown_type';
     const where: TrafficClass = { direction, transport: 'unknown', kind: 'stream' };
     const decision = judge(context, { ...where, state, peer, label: NO_BYTES, bytes: head.length, handshake: true });
-    // The verdict is `pass` only at `observe`.
+    // At `observe` the verdict is `pass`, but the connection is reset anyway, so count the reset here.
     if (decision.verdict === 'pass') context.counters.cut(where, state);
     const source = { ...where, atMs: context.now(), peer, label: NO_BYTES, answer: false };
     inspectHead(context.payload, { ...source, labelState: 'malformed', rejected: decision.verdict === 'reject' }, head);

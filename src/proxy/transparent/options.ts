@@ -12,8 +12,8 @@ export interface TransparentOptions {
   /** The user id that the fence runs under. The rules exempt its traffic. */
   readonly uid: number;
   /**
-   * These two are set only on a host. `appUid` is the app's user id, and `marks` replaces the packet marks that pods
-   * use.
+   * `appUid` and `marks` are set only if the fence runs on a host rather than in a pod. `appUid` is the app's user ID.
+   * `marks` holds the packet marks to use instead of those for pods.
    */
   readonly appUid?: number | undefined;
   readonly marks?: Marks | undefined;

@@ -9,10 +9,10 @@ import { AF_INET, AF_INET6, type Syscalls, SystemError } from './syscalls.ts';
 
 export const SOCKADDR_IN_BYTES = 16;
 export const SOCKADDR_IN6_BYTES = 28;
-/** Large enough for either family. */
+/** Large enough for an IPv4 or an IPv6 sockaddr. */
 export const SOCKADDR_MAX_BYTES = SOCKADDR_IN6_BYTES;
 
-/** Writes the sockaddr of 16 address bytes and a port to a new buffer. */
+/** Returns a new buffer with the sockaddr for `address` and `port`. `address` is 16 bytes long. */
 export function sockaddr(address: Uint8Array, port: number): Buffer {
   const isV4 = isV4Mapped(address);
   const out = Buffer.alloc(isV4 ? SOCKADDR_IN_BYTES : SOCKADDR_IN6_BYTES);

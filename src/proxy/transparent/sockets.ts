@@ -36,8 +36,8 @@ const NET_RAW_MISSING =
 
 /**
  * Makes CAP_NET_RAW effective in this thread, or throws a StartError. Each thread has its own capabilities. The Node.js
- * binary may have the file capability as permitted but not effective. That lets the binary start even in a container
- * that does not grant the capability.
+ * binary may have the file capability `cap_net_raw=p`, which a thread must raise itself. Unlike `cap_net_raw=ep`, that
+ * setting lets the binary start even in a container that does not grant the capability.
  */
 export function takeNetRaw(calls: Syscalls): void {
   if (!calls.raiseCapability(CAP_NET_RAW)) throw new StartError('no_net_raw', NET_RAW_MISSING);
@@ -108,8 +108,8 @@ const PEER_PORT_COUNT = 65_536 - PEER_PORT_FIRST;
 const PORT_TRIES_MAX = 16;
 
 /**
- * Opens a TCP socket bound to the address of `peer`. `busy` returns whether the peer itself is using a source port. The
- * caller owns the socket. Throws a SystemError.
+ * Opens a TCP socket bound to the address of `peer`. It avoids the source ports that the peer itself is using, for
+ * which `busy` returns true. The caller owns the socket. Throws a SystemError.
  */
 export type PeerBinder = (peer: string, busy: (port: number) => boolean) => number;
 

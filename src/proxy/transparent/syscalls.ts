@@ -137,11 +137,11 @@ const ARENAS_MAX = 2;
 const TRIM_EVERY_MS = 20_000;
 
 /**
- * Tunes glibc's malloc to use less memory. A fence's tables and queues are large and mostly empty, and the empty parts
- * cost nothing as long as each allocation has its own mmap. By default glibc gradually raises its mmap threshold, and
- * then places such allocations in its heap and zeroes them. So this fixes the threshold. It also limits the number of
- * heaps, which is one per thread by default. It uses `mallopt` because glibc ignores the equivalent environment
- * variables for a binary with file capabilities.
+ * Tunes glibc's malloc to use less memory. A fence's tables and queues are large and mostly empty. The empty parts cost
+ * nothing as long as each allocation has its own mmap. By default, glibc gradually raises its mmap threshold, and then
+ * places such allocations in its heap and zeroes them. So this function sets a constant threshold. It also limits the
+ * number of heaps, which is one per thread by default. It uses `mallopt` because glibc ignores the equivalent
+ * environment variables for a binary with file capabilities.
  */
 function tuneMalloc(koffi: typeof import('koffi')): void {
   try {
@@ -237,7 +237,7 @@ function bindCalls(koffi: typeof import('koffi')) {
      * lets the later process take over.
      */
     sharesPorts: false,
-    /** The packet marks that the kernel rules in the sockets' namespace use. */
+    /** The packet marks for these sockets. The nftables rules in the sockets' network namespace use these values. */
     marks: POD_LAYOUT.marks,
     /** Runs `work`, which must be synchronous, in the network namespace where `socket` opens sockets. */
     inside: <T>(work: () => T): T => work(),
@@ -273,14 +273,14 @@ function bindCalls(koffi: typeof import('koffi')) {
     connect: (fd: number, address: Uint8Array): number => raw.connect(fd, address, address.length),
     listen: (fd: number, backlog: number): number => raw.listen(fd, backlog),
     /**
-     * Returns a connection, non-blocking and close-on-exec, and writes its peer's address to `address`
-     * (SOCKADDR_MAX_BYTES).
+     * Accepts a connection, and returns its non-blocking, close-on-exec descriptor. Writes the peer's address to
+     * `address`, which must have room for SOCKADDR_MAX_BYTES.
      */
     accept(fd: number, address: Uint8Array): number {
       length.writeUInt32LE(address.length);
       return raw.accept(fd, address, length, SOCK_NONBLOCK_CLOEXEC);
     },
-    /** Writes the socket's own address to `address` (SOCKADDR_MAX_BYTES). */
+    /** Writes the socket's own address to `address`, which must have room for SOCKADDR_MAX_BYTES. */
     getsockname(fd: number, address: Uint8Array): number {
       length.writeUInt32LE(address.length);
       return raw.getsockname(fd, address, length);
@@ -307,8 +307,8 @@ function bindCalls(koffi: typeof import('koffi')) {
     },
 
     /**
-     * Returns how many bytes the kernel accepted, which may be fewer than given. With `closesNext`, the last segment is
-     * delayed until the close, and carries the FIN.
+     * Returns how many bytes the kernel accepted, which may be fewer than `bytes.length`. If `closesNext` is true, the
+     * kernel delays the last segment until the socket is closed, and sends it with the FIN.
      */
     send: (fd: number, bytes: Uint8Array, closesNext = false): number =>
       raw.send(fd, bytes, bytes.length, MSG_DONTWAIT_NOSIGNAL | (closesNext ? MSG_MORE : 0)),

@@ -1,7 +1,7 @@
 /**
  * The data path for transparent mode. The kernel rules (kernel/rules.ts) redirect the gossip port's traffic to the
- * proxy port, so the app needs no changes and sees its peers' addresses. The engine thread handles the traffic, except
- * for connections that need Node.js sockets. Needs Linux and CAP_NET_RAW.
+ * proxy port, so the app needs no changes and sees its peers' addresses. A separate engine thread (`engine`) handles
+ * the traffic, except for connections that need Node.js sockets. Needs Linux and CAP_NET_RAW.
  */
 
 import { closeSync, openSync, readFile } from 'node:fs';
@@ -39,7 +39,8 @@ import {
 
 /**
  * The interval between checks that the app is listening. Some checks are skipped while the app is up, because a check
- * can be expensive. If it falls back to /proc, the kernel walks all connections of the machine, which takes about 4 ms.
+ * can be expensive. When a check has to read /proc, the kernel walks all connections of the machine, which takes about
+ * 4 ms.
  */
 const APP_CHECK_MS = 1_000;
 const APP_CHECKS_SKIPPED_WHILE_UP = 4;
@@ -201,7 +202,8 @@ export function createTransparentPath(
         test: (member) => testDelivery(calls, member),
         onResult(found) {
           blockage =
-            found && `gossip cannot pass through the fence, so the kernel fallback (nftables rules) now handles it: ${found}`;
+            found &&
+            `gossip cannot pass through the fence, so the kernel fallback (nftables rules) now handles it: ${found}`;
           status.set(STATUS.isBlocked, found === undefined ? 0 : 1);
         },
       });
@@ -233,8 +235,8 @@ export function createTransparentPath(
           `the nftables or routing rules for IPv${family} are not in place: ${problem} (\`ringfence intercept\` installs them)`,
       );
       const noApp = health.up() === true ? undefined : await checkApp();
-      // If another program blocks gossip, it often drops the self-test's datagram too. Do not report the failed
-      // self-test in that case, because reinstalling the rules would not help.
+      // The self-test sends a datagram through the nftables rules. A program that blocks gossip often drops that
+      // datagram too. Do not report the failed self-test in that case, because reinstalling the rules would not help.
       return { path: blockage === undefined ? why : [], app: [noApp, blockage].filter((one) => one !== undefined) };
     },
     async proveRules(gossipFamilies) {
@@ -265,12 +267,12 @@ export function createTransparentPath(
       const endMs = performance.now() + graceMs;
       const isAppUp = async () => whyNoApp(await listenerUids(network, port), options) === undefined;
       await waitWhile(async () => fence !== undefined && (await isAppUp()), endMs);
-      // The app exits as soon as the kernel has accepted its leave message. That message may still be inside the fence,
-      // so wait for it.
+      // The app writes its leave message to a socket and exits immediately. The fence may not have forwarded that
+      // message yet, so wait for it.
       const isBusy = ({ waitingFrames, streamsOutbound }: OpenCounts) => waitingFrames + streamsOutbound > 0;
       const flushEndMs = Math.min(endMs, performance.now() + worker.waits.waitMs + FLUSH_MS);
-      // The engine thread normally publishes its counts with a delay. Resending the rules makes it publish them
-      // immediately.
+      // The engine thread normally updates `counts()` with a delay. Sending the fence's rules to that thread again
+      // forces an immediate update.
       await Promise.race([fence?.takeRules(worker.rules()), sleep(DRAIN_CHECK_MS, undefined, { ref: false })]);
       await waitWhile(async () => fence !== undefined && isBusy(counts()), flushEndMs);
     },
@@ -306,7 +308,7 @@ function refuseStart(uid: number): void {
   }
 }
 
-/** Collects the data that the engine thread needs to open a fence. */
+/** Collects the data that the engine thread needs to start a fence. */
 export function fenceStart(
   context: FenceContext,
   { worker, network, streams, proxyPort, port, tcpSource, hold, marks }: TransparentOptions,
@@ -339,7 +341,7 @@ export function fenceStart(
 }
 
 /**
- * Returns the main thread's handlers for the events that a fence reports from the engine thread. `close` closes the
+ * Returns the main thread's handlers for a fence's events, which come from the engine thread. `close` closes the
  * fence's resources in the main thread.
  */
 export function engineEvents(

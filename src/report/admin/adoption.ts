@@ -23,7 +23,10 @@ import { showUnlabelled } from './peers.ts';
 import { showAgainst } from './stage-change.ts';
 import type { ProcessState } from './state.ts';
 
-/** The maximum length of each list in one response: the members, and the peers that have stopped sending the label. */
+/**
+ * The maximum number of members in one response. The same limit applies separately to the list of peers that have
+ * stopped sending the cluster label.
+ */
 export const ADOPTION_ROWS_MAX = 1_000;
 
 /** With `brief`, the response has only the fields that other fences need. */
@@ -48,8 +51,8 @@ export function adoptionOf(
 }
 
 /**
- * Lists the gateways that host pods of the same rings as this gateway, according to the leader's last report. `--fleet`
- * uses the list to find those gateways without the API server.
+ * Lists the gateways that share a ring with this gateway, according to the leader's last report. Commands that run with
+ * `--fleet` use the list to find those gateways without the API server.
  */
 function showGateways(rings: ProcessState['rings']) {
   const rows = rings.list().flatMap((ring) => ring.gateways().map((gateway) => ({ ...gateway, ring: ring.id })));
@@ -61,8 +64,8 @@ function showGateways(rings: ProcessState['rings']) {
 }
 
 /**
- * Returns the fields that a fence reports to other fences. Those fences compare `member` with the name in gossip, so
- * `member` is not escaped.
+ * Returns the fields that a fence reports to other fences. The `member` field is the app's member name. It is not
+ * escaped, because the other fences compare it with the name in gossip.
  */
 function briefOf(fence: FenceState) {
   const { config, adoption, inspection } = fence;
@@ -153,10 +156,7 @@ function showStep({ to, readiness, againstTotal, against, notes }: Step) {
   return { to, readiness, againstTotal, against: against.map(showAgainst), notes };
 }
 
-/**
- * Lists up to `limit` "fallbacks" of a fence. Here a fallback is a peer that used to send the cluster label, and now
- * sends unlabelled frames.
- */
+/** Lists up to `limit` peers that used to send the cluster label, but have gone back to sending unlabelled frames. */
 export function showFallbacks({ adoption, env: { clock } }: FenceState, limit: number) {
   return adoption.evidence
     .labelRegressions()

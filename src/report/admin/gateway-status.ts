@@ -17,7 +17,10 @@ import { downtimeStatus, marksStatus } from './kernel-fallback.ts';
 import { type StepOverCluster, stepOverCluster } from './overview/cluster.ts';
 import type { ProcessState } from './state.ts';
 
-/** The maximum number of merge alarms, merge warnings, objections and rejected peers listed for a ring. */
+/**
+ * The maximum length of each of a ring's lists: merge alarms, merge warnings, reasons not to advance, and rejected
+ * peers.
+ */
 const ROWS_MAX = 5;
 /** The maximum age of a listed rejection. */
 const LATELY_MS = 600_000;
@@ -112,8 +115,8 @@ function nextStatus(
 }
 
 /**
- * Formats an objection, which is a reason not to change the stage. The text names the peer's pod in two cases: gossip
- * has no name for the peer, or the peer is missing from the allowlist. That requires the gateway to know the pod.
+ * Formats a reason not to change the stage. If the gateway knows the peer's pod, the text names that pod in two cases:
+ * gossip has no name for the peer, or the peer is missing from the allowlist.
  */
 export function sayObjection(row: Objection, peerText: PeerText): string {
   const { code, name, address, text } = row;
@@ -123,8 +126,8 @@ export function sayObjection(row: Objection, peerText: PeerText): string {
 }
 
 /**
- * Returns the peers that a ring's fences rejected in the last 10 minutes, or would reject at the next stage. Each is
- * listed once per reason.
+ * Returns the peers that a ring's fences rejected in the last 10 minutes. Also returns the peers that the fences would
+ * reject at the next stage. A peer appears once for each reason for rejection.
  */
 function rejectedPeers({ fences, clock, nowMs }: RingReport, { peerText }: GatewayState) {
   const peers = new Map<string, RejectionRow[]>();

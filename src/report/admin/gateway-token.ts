@@ -12,15 +12,17 @@ import { createWatch, type Watch } from '../../inputs/kubernetes/watch.ts';
 
 /** How long a token stays valid after it was replaced. */
 export const FORMER_TOKEN_LIFE_MS = 600_000;
-/** The maximum number of previous tokens that stay valid. Each may cost a client one more request. */
+/**
+ * The maximum number of previous tokens that stay valid. A client may have to try each of them in a separate request.
+ */
 export const FORMER_TOKENS_MAX = 8;
 /** The maximum length of a token, which must fit in an HTTP header. */
 const TOKEN_MAX_CHARACTERS = 4_096;
 
 export interface GatewayTokenOptions {
   /**
-   * The environment, as the chart's DaemonSet sets it. Its variables identify the Secret, and the file in which the
-   * gateway saves the tokens for commands that run in its pod.
+   * The environment variables that the chart's DaemonSet sets. They name the Secret. They also name the file in which
+   * the gateway saves the tokens, so that commands in its pod can read them.
    */
   readonly env: NodeJS.ProcessEnv;
   readonly api: KubernetesApi;
@@ -40,7 +42,7 @@ export class GatewayToken {
     const { POD_NAMESPACE: namespace, TOKEN_SECRET_NAME: name, TOKEN_SECRET_KEY: key, RINGFENCE_TOKEN = '' } = env;
     this.#options = options;
     this.#current = configured;
-    // An `admin.writeToken` that did not come from the Secret is never replaced.
+    // Watch the Secret only if `admin.writeToken` came from it. A token from any other source stays as configured.
     if (!namespace || !name || !key || configured !== RINGFENCE_TOKEN.trim()) return;
     const source = `the key ${key} of the Secret ${namespace}/${name}`;
     const read = (object: unknown) => {

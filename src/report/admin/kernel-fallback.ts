@@ -38,8 +38,8 @@ export function downtimeStatus(fences: readonly FenceState[]) {
 }
 
 /**
- * Returns null if DSCP marks are not used, or nothing is known about them yet. `note` is null if the missing marks have
- * no effect.
+ * Returns the status section about the members' DSCP marks. Returns null if marks are not used, or if nothing is known
+ * about them yet. `note` describes the effect of any missing marks, and is null if there is no effect.
  */
 export function marksStatus(marks: Marks | undefined, fences: number) {
   if (marks === undefined) return null;

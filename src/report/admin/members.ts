@@ -16,10 +16,13 @@ import { decodeNodeMeta } from '../../core/protocol/dskit.ts';
 import { NODE_META_MAX_BYTES } from '../../core/protocol/limits.ts';
 import { time, timeOrNull } from './http.ts';
 
-/** The default and maximum number of rows in each list of a fence. */
+/** The default and maximum number of rows in each list that `/api/v1/members` returns for a fence. */
 export const MEMBERS_LIMIT = { fallback: 1_000, max: 10_000 } as const;
 
-/** Returns the ring of each fence, with at most `limit` rows per list. A fence without inspection has `ring: null`. */
+/**
+ * Returns each fence's view of its ring, with at most `limit` rows per list. If a fence does not inspect gossip, its
+ * entry has `ring: null`.
+ */
 export function membersOf(fences: readonly FenceState[], limit: number): unknown {
   return { fences: fences.map((fence) => ({ name: fence.config.name, ring: ringOf(fence, limit) })) };
 }

@@ -40,7 +40,10 @@ export async function rejoinRing(
   });
 }
 
-/** Scores a fence for the rejoin. The best fence has a running app and is in the largest half. */
+/**
+ * Scores how suitable a fence is to run the rejoin. The best fence has a running app and is in the largest part of the
+ * split ring.
+ */
 function fitnessOf({ path, inspection, context }: FenceState): number {
   return path.appUp() === false ? -1 : (inspection.gossip?.memberCounts(context.now()).alive ?? 0);
 }

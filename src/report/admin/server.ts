@@ -51,7 +51,7 @@ export interface AdminOptions {
    * access than those fences.
    */
   readonly isForPeers?: boolean;
-  /** What the demo has done so far, for the overview. */
+  /** Returns what `ringfence demo` has done so far. The admin API includes it in its overview response. */
   readonly story?: () => Story;
   /** Overrides HEADERS_TIMEOUT_MS, for tests. */
   readonly headersTimeoutMs?: number;
@@ -103,7 +103,10 @@ function boundAddress(server: Server, { address }: AdminOptions): Endpoint {
   return { address: address.address, port: bound !== null && typeof bound === 'object' ? bound.port : address.port };
 }
 
-/** Rejects with an AdminStartError that begins with `name`. */
+/**
+ * Starts listening. On failure, rejects with an AdminStartError whose message begins with `name`, such as "the admin
+ * API".
+ */
 export function listen(
   server: Server,
   name: string,
@@ -210,8 +213,8 @@ async function respond(
       query,
       headers: { accept, acceptEncoding, contentType, authorization, host, origin },
       body,
-      // Loopback clients may change the stage. Inside a fenced pod, the loopback client is the app, which must not get
-      // that access. So hide the client's address from the routes.
+      // The routes let any client with a loopback address change the stage. Inside a fenced pod, the app has a loopback
+      // address, but must not get that access. So if `isForPeers` is set, hide the client's address from the routes.
       remoteAddress: isForPeers ? '' : (request.socket.remoteAddress ?? '').replace(/%.*$/, ''),
       wallMs: clock.wallNow(),
     },

@@ -55,8 +55,8 @@ function fleetOrderOf({ query }: AdminRequest): StepOrder | undefined {
   const atMs = query.get('fleet');
   if (atMs === null) return undefined;
   const sequence = query.get('sequence') ?? '0';
-  // This may be an emergency command, so malformed `fleet` or `sequence` values must not cause a refusal. With sequence
-  // 0, this process assigns the next sequence number.
+  // A user may be changing the stage in an emergency, so do not refuse the request because `fleet` or `sequence` is
+  // malformed. Return sequence 0 instead, which makes this process assign the next sequence number.
   if (!/^\d{1,15}$/.test(atMs) || !/^\d{1,9}$/.test(sequence)) return { sequence: 0, atMs: 0 };
   return { sequence: Number(sequence), atMs: Number(atMs) };
 }
@@ -73,7 +73,7 @@ function restartNote({ config, env }: FenceState, stage: Stage): string | undefi
   return `a restart may undo this change, because ${why}. After a restart, the fence takes the stage of its peers' fences. If no peer has a fence, it starts at the lowest stage`;
 }
 
-/** Formats the objections in a StageAnswer. */
+/** Formats the obstacles to a stage change, as listed in a StageAnswer. */
 function showStep({ step }: StageAnswer) {
   const { against = [], againstTotal = 0, notes = [] } = step ?? {};
   return {
@@ -93,11 +93,12 @@ function onlyRing({ rings }: ProcessState): string | { readonly why: string } {
 }
 
 /**
- * Requests a stage for all of this process's fences in one ring. A caller that contacts many processes then need not
- * know the fences' names.
+ * Requests a stage for all the fences that this process runs in one ring. A caller that contacts many processes then
+ * does not need to know the fences' names.
  *
- * `label` is hex-encoded. It is matched against the rings' names first, and then against cluster labels that only one
- * ring uses. Returns an empty list if the ring has no fence here. With `check`, no fence changes its stage.
+ * `label` identifies the ring, and is hex-encoded. The function first looks for a ring with that name, and then for a
+ * ring that is the only one with that cluster label. Returns an empty list if the ring has no fence in this process. If
+ * `check` is true, the request is a dry run.
  */
 async function changeRing(
   { rings, fences, gateway }: ProcessState,
@@ -123,7 +124,7 @@ async function changeRing(
   });
 }
 
-/** Formats one objection to a step, in the form that all API responses use. */
+/** Formats one obstacle to a stage change, in the form that all API responses use. */
 export function showAgainst({ code, cuts, name, address, port, text }: Objection): unknown {
   const who = { name: name === undefined ? null : escapeText(name), address: address ?? null, port: port ?? null };
   return { code, cuts, ...who, text };

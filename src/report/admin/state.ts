@@ -9,13 +9,13 @@ export interface ProcessState extends FindingSources {
   readonly version: string;
   readonly rings: Pick<Rings, 'list' | 'reports'>;
   /**
-   * The fences that this API serves. Normally these are all fences of the process. If the API listens on a fenced pod's
-   * address, they are only that pod's fences.
+   * The fences that this API serves. Normally it serves all fences of the process. If it listens on a fenced pod's
+   * address, it serves only that pod's fences.
    */
   readonly fences: readonly FenceState[];
   /**
-   * A gateway's probes use this instead of `notReady` and `notForwarding`, because an app that is down must not make
-   * the gateway unready.
+   * Returns why the gateway is not ready. An app that is down must not make the gateway unready. So a gateway's
+   * Kubernetes probes use this function instead of `notReady` and `notForwarding`.
    */
   readonly gatewayNotReady?: () => Promise<readonly string[]>;
   metrics(): Promise<{ readonly contentType: string; readonly body: string }>;

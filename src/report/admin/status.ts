@@ -23,11 +23,14 @@ import { showFinding } from './overview/findings.ts';
 import type { ProcessState } from './state.ts';
 
 /**
- * The maximum length of each list: foreign labels, merge alarms, merge warnings, and peers that have stopped sending
- * the label. Other routes, the metrics and the log have more.
+ * The maximum length of these lists in the status: foreign labels, merge alarms, merge warnings, and peers that have
+ * stopped sending the cluster label. Further entries can be found in other API routes, the metrics and the log.
  */
 const ROWS_MAX = 20;
-/** The maximum number of objections to the next step that are listed. /api/v1/adoption has all of them. */
+/**
+ * The status lists at most this many reasons why the fence cannot advance to the next stage. /api/v1/adoption lists all
+ * of them.
+ */
 const AGAINST_MAX = 5;
 
 export type FenceStatus = ReturnType<typeof fenceStatus>;
@@ -49,8 +52,8 @@ function fenceStatus(fence: FenceState, state: ProcessState) {
   const notReady = state.notReady(config.name);
   const marks = marksOf(fence.adoption.evidence.situation());
   const findings = ranked([...state.fileProblems(), ...fencesFindings([fence], marks, state)]).map(
-    // This status covers one fence, so each finding omits the fence's name. The finding `not_ready` is marked as
-    // unlisted, because the `notReady` field already reports it.
+    // This status covers one fence, so each finding omits the fence's name. The `notReady` field already reports the
+    // finding `not_ready`, so clients are told not to show that finding again.
     ({ fences: _, ...one }) => showFinding(one, one.code !== 'not_ready'),
   );
   return {
@@ -153,8 +156,8 @@ function ringStatus(fence: FenceState, nowMs: number) {
 }
 
 /**
- * Counts the members in the quarantine rules: those seen under a foreign label, and those that violate the identity
- * rules.
+ * Counts the members that quarantine removes from gossip. They were either seen with another ring's cluster label, or
+ * have a name or address that this ring does not allow.
  */
 function quarantinedMembers({ config, inspection: { gossip } }: FenceState, nowMs: number): number {
   const foreign = config.quarantine && gossip !== undefined ? gossip.quarantineRules(nowMs).foreign : [];

@@ -58,8 +58,8 @@ export function keyOf({ code, subject, text }: ReportedFinding): string {
 }
 
 /**
- * Deduplicates findings and sorts them, worst first. Drops `isolated`, the headline of a healthy ring, if the ring has
- * any other headline.
+ * Deduplicates findings and sorts them, worst first. The finding `isolated` says that the ring is healthy, so it is
+ * dropped if another finding gives the ring a different verdict.
  */
 export function ranked(all: readonly (Finding | false | undefined)[]): Finding[] {
   const findings = all.flatMap((one) => one || []);
@@ -75,8 +75,8 @@ export function oneOfEachCode<One extends ReportedFinding>(findings: readonly On
 }
 
 /**
- * Whether the finding belongs in the metrics and in the GossipRing. Every finding does, except for notes that cannot be
- * a headline.
+ * Whether the finding belongs in the metrics and in the GossipRing. Every finding does, except for notes that give no
+ * verdict on the ring.
  */
 export function isNotable(finding: ReportedFinding): boolean {
   return finding.level !== 'note' || rowOf(finding).verdict !== undefined;

@@ -30,7 +30,8 @@ export function logFindings(sources: FindingSources, log: Pick<Log, 'info' | 'wa
 
   async function poll(): Promise<void> {
     const byRing = new Map<string | undefined, readonly Finding[]>();
-    // Skip the process findings just after startup, while the pods are being listed and the leader is being elected.
+    // Just after startup, the pods are still being listed and the leader is still being elected. So at first, skip the
+    // findings that concern the whole process rather than one ring.
     if (clock.now() - startedMs >= FINDING_LOG_MS.poll) byRing.set(undefined, processFindings(sources));
     for (const ring of sources.rings.list()) {
       const report = await ring.report();

@@ -46,8 +46,8 @@ export function addressFindings(reading: RingReading): (Finding | false)[] {
 }
 
 /**
- * Returns the ring's split, leaving out the members that are missing only because they advertise a wrong address.
- * Undefined if no missing members remain.
+ * Returns the two sides of a split ring. It leaves out members that are missing only because they advertise a wrong
+ * address. Returns undefined if no other members are missing.
  */
 export function unexplainedSplit(reading: RingReading): Split | undefined {
   const { split } = reading;
@@ -61,8 +61,8 @@ export function unexplainedSplit(reading: RingReading): Split | undefined {
 }
 
 /**
- * Returns the finding about members behind NAT. It is a headline if an advertised address is not on the allowlist, and
- * otherwise a warning while the ring is below `enforce`.
+ * Returns the finding about members behind NAT. If an advertised address is not on the allowlist, the finding can
+ * become the overall verdict. Otherwise it is only a warning, which is shown while the ring is below `enforce`.
  */
 export function natFinding({ cluster: ring, behindNat, lowest }: RingReading): Finding | undefined {
   if (behindNat.length === 0) return undefined;

@@ -10,7 +10,7 @@ import type { SourceStatus } from '../../inputs/discovery/resolver.ts';
 import { type Finding, found } from './finding.ts';
 import { NAMED_MAX, some } from './words.ts';
 
-/** The maximum number of bytes shown of an allowlist source's error message. */
+/** The error message of an allowlist source is truncated to this many bytes for display. */
 const PROBLEM_BYTES = 300;
 /** How many recent rejections are examined, and their maximum age. */
 const REJECTIONS_MAX = 500;

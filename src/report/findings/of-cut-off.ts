@@ -10,16 +10,14 @@ import { type RingReading, whoAt } from './reading.ts';
 /** The causes, in the order in which they should be fixed. */
 const CAUSES: readonly Cause['code'][] = ['stages_apart', 'unfenced', 'refused', 'fence_away', 'join_lost'];
 
-/**
- * Some rejections happen at every stage, so lowering the stage does not stop them. This is the fix for each of those.
- */
+/** The fix for each rejection reason that applies at every stage. Lowering the stage does not stop these rejections. */
 const AT_EVERY_STAGE: Partial<Record<RejectReason, string>> = {
   tls_handshake_failed: "give the app a certificate signed by a CA in the fences' tls.caFile",
   streams_limit: 'raise limits.streams',
   peer_streams_limit: 'raise limits.streamsPerPeer',
 };
 
-/** Returns the facts for one finding per kind of cause. */
+/** Groups the cut-off members by what cut them off. Returns the facts for one finding per group. */
 export function cutOffFacts(reading: RingReading): { ring: string; who: string[]; why: string }[] {
   const all = reading.fences.flatMap(({ config, cutOffs }) =>
     cutOffs.map((one) => ({
@@ -30,14 +28,18 @@ export function cutOffFacts(reading: RingReading): { ring: string; who: string[]
   const kindOf = ({ cause }: (typeof all)[number]) => ('reason' in cause ? cause.reason : cause.code);
   all.sort((a, b) => CAUSES.indexOf(a.cause.code) - CAUSES.indexOf(b.cause.code));
   return groups(all, kindOf).map((alike) => {
-    // Two fences of one gateway may report the same member, one as its app and one as a peer.
+    // Two fences of one gateway may report the same member. The member's own fence reports it as its app, and another
+    // fence reports it as a peer.
     const apps = alike.filter(({ isApp }) => isApp);
     const who = [...new Set((apps.length > 0 ? apps : alike).flatMap((one) => one.who))].sort();
     return { ring: reading.cluster, who, why: explain(alike[0].cause, reading.id) };
   });
 }
 
-/** A gateway names a fence after its pod, as NAMESPACE/NAME. */
+/**
+ * Returns how a finding refers to a fence's app. A gateway names each fence after its pod, as NAMESPACE/NAME, so such a
+ * name also identifies the app.
+ */
 function appOf(fence: string): string {
   return fence.includes('/') ? fence : "this fence's own app";
 }

@@ -47,8 +47,8 @@ export function fencesFindings(
   marks: Marks | undefined,
   surroundings: FenceSurroundings,
 ): Finding[] {
-  // Fences at the same stage have the same notes, apart from the figures in them. So take the notes from one fence per
-  // stage, and prefer a fence that can detect merges.
+  // Fences at the same stage have the same informational findings (`notesOf`), and only the numbers in them differ. So
+  // take those findings from one fence per stage, and prefer a fence that can detect merges.
   const canTell = ({ inspection }: FenceState) => Number(inspection.gossip?.canTellMerges() ?? false);
   const active = fences.filter(({ adoption }) => !adoption.unusedPort.isIdle());
   const sorted = active.toSorted((a, b) => canTell(b) - canTell(a));
@@ -69,7 +69,8 @@ export function problemsOf(fence: FenceState, { notReady, notForwarding = notRea
   const tlsProblem = tls.problem();
   const keysProblem = inspection.keys.problem();
   const failedJoins = adoption.joinsWithoutKeys();
-  // At `observe`, a label mismatch is reported as an objection to the next step instead.
+  // Skip this check at `observe`. At that stage, a label mismatch is already reported as blocking the next stage
+  // change.
   const checksLabel = adoption.machine.stage() !== 'observe' && labelModes.appLabel === undefined;
   const mismatch = checksLabel ? appLabelMismatch(inspection.gossip?.appLabel(), labelModes.sends) : undefined;
   return ranked([
@@ -141,7 +142,7 @@ function keptOut({ adoption, inspection, config: { mode } }: FenceState): Candid
     ({ unlabelled, address }) =>
       unlabelled !== undefined && unlabelled.lastMs >= adoption.machine.sinceMs() && !unfenced.has(address),
   );
-  // If gossip has no member at an address, its gossip port is unknown.
+  // If gossip lists no member at an address, the fence does not know which gossip port that address uses.
   const hasUnnamed = rows.some(({ name }) => name === undefined);
   return [
     ...firstPeers(rows, (row, more) => {

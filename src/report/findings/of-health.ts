@@ -74,8 +74,8 @@ function blockedUdp(reading: RingReading): Finding | false {
 function deadInstances(reading: RingReading): Finding | false {
   const { orphans, missing, suspectInstances } = reading;
   if (orphans.length === 0) return false;
-  // Skip the instance of a pod that is still listed, because the pod may be starting or unreachable. Also skip foreign
-  // instances, which have their own finding.
+  // Skip an instance whose pod is still listed by DNS or the API server, because the pod may be starting or
+  // unreachable. Also skip foreign instances, which have their own finding.
   const spared = new Set([
     ...missing.map(({ address }) => address),
     ...suspectInstances.flatMap(({ kind, ip }) => (kind === 'foreign' ? ip : [])),
@@ -100,13 +100,13 @@ function deadInstances(reading: RingReading): Finding | false {
 }
 
 /**
- * Returns the HTTP requests that make the app forget one instance in each of its hash rings. A field is undefined if no
- * suitable ring page of the app is known.
+ * Returns the HTTP requests that make the app forget one instance in each of its hash rings. The requests go to the
+ * app's status pages for those hash rings. A field is undefined if no suitable page is known.
  */
 function forgetRequests(id: string, entries: readonly Orphan[]): Record<'request' | 'otherPath', string | undefined> {
   const field = `forget=${percentEncoded(id)}`;
-  // A hash ring's page may have an alternative path, which the finding mentions at the end of its text. So the request
-  // with an alternative must come last.
+  // The status page of a hash ring may be at one of two URL paths, depending on the app. The finding mentions the
+  // second path at the end of its text, so the request for such a page must come last.
   const pages = entries.map(({ ring }) => pagesOf(ring.rows)).sort((a, b) => a.length - b.length);
   const paths = [...new Set(pages.flatMap((some) => some.slice(0, 1)))].slice(-REQUESTS_MAX);
   const requests = paths.map((path) => `curl -d ${field} http://HOST:HTTP_PORT${path}`);

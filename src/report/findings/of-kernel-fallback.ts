@@ -14,8 +14,9 @@ export function downtimeFinding(fences: readonly FenceState[]): Finding | undefi
 }
 
 /**
- * The kernel fallback uses DSCP marks to detect reassigned addresses, and to signal that a fence is down. This reports
- * the members from which no marks arrive, if that weakens the fallback.
+ * Returns a finding about members whose traffic arrives without DSCP marks. The kernel fallback uses these marks to
+ * detect reassigned addresses, and to signal that a fence is down. There is a finding only if the missing marks weaken
+ * the kernel fallback.
  */
 export function marksFinding(marks: Marks | undefined, fences: number): Finding | undefined {
   if (marks === undefined || marks.losses.length === 0) return undefined;

@@ -8,12 +8,12 @@ import type { RingReading } from './reading.ts';
 import { NAMED_MAX } from './words.ts';
 
 /**
- * Assumes that the Helm release that dials is the new one. The fence that rejects the join may belong to either
- * release.
+ * Returns a finding for each other Helm release whose joins with this ring are rejected. The finding assumes that the
+ * release that opened the connection is the newer one. The fence that rejects the join may belong to either release.
  */
 export function refusedReleases({ id, fences, members, neighbourAt, nowMs }: RingReading): Finding[] {
-  // Ignore the addresses of previous members. An app keeps dialling such an address after another pod has reused it, or
-  // after someone has separated the rings.
+  // Ignore any address that a member of this ring has had. An app keeps dialling such an address after another pod has
+  // reused it, or after someone has separated the rings.
   const known = new Set(members.map(({ member }) => member.address));
   const refused = fences
     .flatMap(({ rejections }) => rejections)

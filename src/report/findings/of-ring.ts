@@ -9,14 +9,17 @@ import { cutOffFacts } from './of-cut-off.ts';
 import { healthFindings } from './of-health.ts';
 import { clustersOf, clustersOfInstances, foreignMembersIn, type RingReading, whoAt } from './reading.ts';
 
-/** How long a new member usually takes to be confirmed by its label or its fence. */
+/**
+ * How long it usually takes to confirm that a new member belongs to the ring, either from its cluster label or from its
+ * fence.
+ */
 const NEWCOMER_MS = 10_000;
 
 type Living = readonly ClassifiedMember[];
 
 /**
- * Returns the findings about a ring's gossip. There is always at least one. A finding about missing information is
- * returned only if no fault explains why it is missing.
+ * Returns the findings about a ring's gossip. There is always at least one. A fault can cause information to be
+ * missing, so missing information is reported only if no fault explains it.
  */
 export function gossipFindings(reading: RingReading): Finding[] {
   const { cluster: ring, doubt, fences } = reading;
@@ -36,7 +39,8 @@ export function gossipFindings(reading: RingReading): Finding[] {
     ...(cutOff.length > 0 ? [] : healthFindings(reading)),
   ]);
   if (faults.length > 0) return [...cutOff, ...faults];
-  // A cut-off explains missing members, but not unexpected ones.
+  // If members are cut off, that explains why members are missing. It does not explain unexpected members, so still
+  // report those.
   if (cutOff.length > 0) return ranked([...cutOff, outsideRules(reading, living)]);
   const nat = natFinding(reading);
   const gap = blind(reading, living) ?? outsideRules(reading, living) ?? unproven(reading, living);
@@ -58,8 +62,8 @@ export function gossipFindings(reading: RingReading): Finding[] {
 }
 
 /**
- * Returns the instances in unused hash rings. A hash ring looks unused if it has no heartbeats. But it still counts as
- * used if one of its instances has the name of an existing pod, because that component is merely down.
+ * Returns the instances of the hash rings that no component uses. A hash ring is unused if it has no heartbeats, and
+ * none of its instances has the name of an existing pod. If such a pod exists, the component is merely down.
  */
 function inUnusedKeys({ suspectInstances, pods }: RingReading): ReadonlySet<SuspectInstance> {
   const silent = suspectInstances.filter(({ kind }) => kind === 'unused_key');
@@ -103,7 +107,7 @@ function suspected({ cluster, warnings, disputed }: RingReading, living: Living)
 function split(reading: RingReading): Finding | undefined {
   const halves = unexplainedSplit(reading);
   if (halves === undefined) return undefined;
-  // Two members can have the same name. Their addresses then tell them apart.
+  // Members on the two sides of the split can have the same name. In that case, add the address to the name.
   const namesApart = new Set(halves.apart.map(({ name }) => name));
   const here = halves.here.flatMap((one) => (namesApart.has(one.name) ? whoAt(reading, [one]) : escapeText(one.name)));
   const apart = whoAt(reading, halves.apart);

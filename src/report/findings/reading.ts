@@ -18,15 +18,16 @@ export interface RingReading extends RingReport {
   readonly peerText: PeerText;
   /** Returns the escaped ring name of the pod at `address`, if a gateway knows that the pod belongs to another ring. */
   otherRingAt(address: string): string | undefined;
-  /** Like otherRingAt, but only for a pod in a namespace where this ring has members. */
+  /** Returns the same as `otherRingAt` if this ring has members in the pod's namespace. Otherwise returns undefined. */
   neighbourAt(address: string): string | undefined;
   /** The escaped name of the pod at `address`, if a gateway knows it. */
   podNameAt(address: string): string | undefined;
   /** The ring's pods, if a gateway knows them. */
   pods(): readonly RingPod[];
   /**
-   * Returns the escaped name of the foreign member at `address`. The name comes from that member's frames with the
-   * cluster label `label`, or else from its pod. Null if neither gives a name.
+   * Returns the escaped name of the foreign member at `address`. Uses the name from frames that this member sent with
+   * the cluster label `label`. If there is no such name, uses the name of the member's pod. Returns null if that is
+   * unknown too.
    */
   foreignName(address: string, label: string): string | null;
 }

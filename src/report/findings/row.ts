@@ -35,7 +35,9 @@ export interface FindingAlert {
 
 export interface FindingRow {
   readonly level: Level;
-  /** Set if the finding can be the headline of its ring. `say` then returns a Headline. */
+  /**
+   * The verdict that this finding gives its ring, if any. If it is set, `say` returns a Headline instead of a string.
+   */
   readonly verdict?: VerdictKind;
   /**
    * Where the finding comes from. Unset means that fences report it for their ring. `process` means that it concerns no
@@ -44,8 +46,8 @@ export interface FindingRow {
   readonly scope?: 'process' | 'leader' | 'check';
   readonly alert?: FindingAlert;
   /**
-   * A generic explanation of the finding, and its fix, for the alerts and the manual. Notes that cannot be a headline
-   * have neither.
+   * A generic explanation of the finding, and its fix, for the alerts and the manual. A note without a `verdict` has
+   * neither.
    */
   readonly summary?: string;
   readonly remedy?: string;

@@ -13,7 +13,7 @@ import { asSentence, figure, healthyAt, nameList, sentences, shortName, some, wi
 
 type Names = readonly string[];
 
-/** The facts of a finding about a ring as a whole, with the ring's name for use in sentences. */
+/** The values from which the text of a ring-wide finding is built. They include the ring's name. */
 type InRing<More = unknown> = Readonly<{ ring: string } & More>;
 type Among<More = unknown> = InRing<{ who: Names; living: number } & More>;
 
@@ -56,7 +56,7 @@ function unownedText({ ids, keys }: UnownedFacts): string {
 }
 
 const ROWS = {
-  // Headlines.
+  // Findings that can be a ring's verdict, which is the heading of its report.
   cut_off: {
     level: 'problem',
     verdict: 'cut_off',
@@ -554,7 +554,7 @@ const ROWS = {
     }),
   },
 
-  // Problems of a ring behind gateways.
+  // Problems of a ring whose fences run in gateways.
   spec_refused: {
     scope: 'leader',
     level: 'problem',

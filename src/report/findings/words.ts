@@ -58,7 +58,7 @@ export function capitalised(text: string): string {
   return text.charAt(0).toUpperCase() + text.slice(1);
 }
 
-/** A key by which ingester-2 sorts before ingester-10. */
+/** Returns a sort key that orders numbers by value, so that ingester-2 comes before ingester-10. */
 export function naturalKey(text: string): string {
   return text.replace(/\d+/g, (digits) => digits.padStart(5, '0'));
 }

@@ -1,5 +1,6 @@
 /**
- * The metric `ringfence_finding`. It has a series for each active finding, except for notes that cannot be a headline.
+ * The metric `ringfence_finding`. It has a series for each active finding. A finding at the level `note` is left out
+ * unless it gives a verdict on the ring.
  */
 import { clusterRings } from '../../control/telemetry/gateway-state.ts';
 import { type Finding, isNotable, oneOfEachCode, rowOf } from '../findings/finding.ts';

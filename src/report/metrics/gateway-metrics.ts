@@ -1,4 +1,4 @@
-/** The metrics of a gateway as a whole, and of the rings over all nodes. */
+/** Defines the metrics that describe a whole gateway, and the metrics that describe a ring across all nodes. */
 import { type ClusterRing, type GatewayState, POD_STATES } from '../../control/telemetry/gateway-state.ts';
 import { countEach, type MetricSpec, type MetricValue, one } from './metrics-page.ts';
 

@@ -1,6 +1,6 @@
 /**
- * The metrics endpoint of a sidecar or a gateway. It reads the fences once per scrape, and passes the result to the
- * metric tables.
+ * The metrics endpoint of a sidecar or a gateway. Each scrape reads the state of the fences once, and computes every
+ * metric from that state.
  */
 
 import type { FenceState } from '../../control/fence/state.ts';
@@ -21,7 +21,7 @@ interface MeasuredProcess extends FindingSources {
   readonly fences: readonly FenceState[];
 }
 
-/** With `lastReload`, the metrics about reloading the configuration file are included. */
+/** If `lastReload` is given, the page includes the metrics about reloads of the configuration file. */
 export function createMetrics(state: MeasuredProcess, lastReload?: () => LastReload): MetricsPage {
   const { gateway } = state;
   const page = createPage();

@@ -38,7 +38,7 @@ export interface RingScrape extends RingReport {
   readonly findings: readonly Finding[];
 }
 
-/** A sidecar's fence at one scrape. It is read as a ring that has only this fence. */
+/** The data of a sidecar's fence during a scrape. The metrics treat it as a ring with only one fence. */
 export interface FenceScrape extends RingScrape {
   readonly fence: FenceState;
   readonly counts: OpenCounts;
@@ -66,8 +66,8 @@ const ONE_WATCH = {
 } as const;
 
 /**
- * The origins that can change the stage of a running fence. The state file is not one, because it only sets the initial
- * stage.
+ * The sources that can change the stage of a running fence. The state file is not included, because it only sets the
+ * initial stage.
  */
 const CHANGING_ORIGINS = ['config', 'peers', 'default', 'api', 'auto'] as const satisfies readonly StageOrigin[];
 
@@ -539,7 +539,10 @@ export const METRICS: readonly Metric[] = [
   },
 ];
 
-/** Returns a series for each row that is above zero, or is expected to occur. */
+/**
+ * Returns a series for each counter that is above zero. A counter that is still zero gets a series only if `isExpected`
+ * returns true for its row.
+ */
 function series<Row>(
   { rows, values }: Counts<Row>,
   isExpected: (row: Row) => boolean,
@@ -556,8 +559,8 @@ function classLabels({ direction, transport, kind }: TrafficClass): Labels {
 }
 
 /**
- * Returns the cluster label state of the last frame from an address. Returns undefined if the address sent no frame
- * within `windowMs`, or if the record covers a single port instead of the whole address.
+ * Returns whether the last frame from an address carried our cluster label, no label or a foreign label. Returns
+ * undefined if the address sent no frame within `windowMs`, or if `record` describes only one port of the address.
  */
 function lastShown(record: PeerRecord, nowMs: number, windowMs: number): 'own' | 'none' | 'foreign' | undefined {
   const { lastOwnMs, lastNoneMs, lastForeignMs } = record;

@@ -1,8 +1,14 @@
-/** Chooses the one action that the web UI offers for a ring. The commands of all other actions are collapsed. */
+/**
+ * Chooses the one action that the web UI recommends for a ring. The UI shows the commands for all other actions in
+ * collapsed sections.
+ */
 import type { RingOverview, Verdict } from '../admin/overview/model.ts';
 
 export interface NextAction {
-  /** `finding`: the verdict or a problem says what to do. `blocked`: the next stage is not known to be safe. */
+  /**
+   * `finding` means that the ring's verdict or one of its problems tells the user what to do. `blocked` means that the
+   * next stage is not known to be safe.
+   */
   readonly kind: 'finding' | 'merge' | 'blocked' | 'wait' | 'advance' | 'none';
   /** A few words for the table of rings. */
   readonly text: string;

@@ -34,7 +34,9 @@ const NEXT_ACTION: Column = {
 interface RingTableProps {
   readonly rings: readonly RingOverview[];
   readonly shown: RingOverview;
-  /** Whether the demo is showing a command. If so, the web UI offers no other next action. */
+  /**
+   * Whether the demo is showing the user a command to run. If so, the table omits its column of suggested next actions.
+   */
   readonly hasDemoCommand: boolean;
   onChoose(id: string): void;
 }

@@ -15,12 +15,13 @@ export function Rings({ overview, isLive }: { readonly overview: Overview; reado
     history.replaceState(null, '', `?${new URLSearchParams({ ring })}`);
     document.getElementById('ring')?.scrollIntoView({ block: 'nearest' });
   };
-  // The worst ring is shown until the user clicks or types in a ring, which pins that ring.
+  // By default, the page shows the least healthy ring. Once the user clicks or types in that ring's section, the page
+  // stays on that ring.
   const keep = () => setChosen(shown.id);
   const isOverallVerdict = overview.verdict.head === shown.verdict.head;
   const isInBanner = isLive && isOverallVerdict;
-  // A verdict's text includes the summary of foreign traffic. Show that summary only once: in the banner if it appears
-  // there, and otherwise in its own section.
+  // The text that describes a ring's status (`verdict.text`) includes the summary of foreign traffic. Show that summary
+  // only once. If the banner does not show it, it gets its own section.
   const trafficSummary = shown.knocks.text;
   const hasDemoCommand = story?.ended === false && story.steps.at(-1)?.command !== undefined;
   return (

@@ -286,7 +286,7 @@ export async function askAdoption(
   return { answer: fieldsOf(answer), fences };
 }
 
-/** A sort order for fences. A fence knows no members until its app has gossiped, so such fences come last. */
+/** Sorts fences so that those whose app has not gossiped yet come last, because they know no members. */
 export function informedFirst(a: Fields, b: Fields): number {
   return Number(a['member'] === null) - Number(b['member'] === null);
 }

@@ -12,8 +12,8 @@ interface Answered {
 }
 
 /**
- * Returns the findings of one level, except those that the output shows elsewhere. Older Ringfence releases send only
- * the text of each finding.
+ * Returns the findings that have the `wanted` level, such as `problem`. Omits a finding if `isListed` is false, because
+ * another part of the output already shows it. Older Ringfence releases send only the text of each finding.
  */
 export function findingsAt(answer: Answered, wanted: Level): readonly ShownFinding[] {
   const { findings, problems = [], notes = [] } = answer;
@@ -34,7 +34,8 @@ export function findingsAt(answer: Answered, wanted: Level): readonly ShownFindi
 }
 
 /**
- * Returns the ring's problems that are not tied to a fence. A gateway lists the problems of its fences by pod instead.
+ * Returns the ring's problems that do not concern a particular fence. The other problems are omitted because a gateway
+ * lists each of them under the fence's pod.
  */
 export function problemsBesidePods({ findings = [] }: Answered = {}): readonly string[] {
   return findingsAt({ findings }, 'problem').flatMap(({ fences, text }) => (fences.length === 0 ? text : []));

@@ -10,8 +10,8 @@ import { readGatewayFile } from '../config.ts';
 import { openApi, readPods } from './dry-run.ts';
 
 /**
- * Rings without a policy are listed on stderr. Rejects with a CliError: exit code 78 if `file` is not a gateway's
- * configuration, or 1 if the API server does not respond.
+ * Prints the NetworkPolicies on stdout, and lists the rings that get no policy on stderr. Rejects with a CliError on
+ * failure. The exit code is 78 if `file` is not a gateway's configuration, and 1 if the API server does not respond.
  */
 export async function printNetworkPolicies(file: string): Promise<number> {
   const gateway = readGatewayFile(file);

@@ -20,7 +20,7 @@ export interface Input extends ManifestFile {
   encode(text: string): Buffer;
 }
 
-/** `-` is standard input. Rejects with a ManifestError. */
+/** Reads the manifest files. The file name `-` means standard input. Rejects with a ManifestError on failure. */
 export async function readInputs(files: readonly string[]): Promise<Input[]> {
   const inputs: Input[] = [];
   let room = INPUT_MAX_MIB * 1024 * 1024;

@@ -10,7 +10,10 @@ export interface SidecarFlags extends SidecarOptions {
 
 export const DEFAULT_IMAGE = `ringfence:${VERSION}`;
 
-/** `unfit` is the command's default for `--unfit`. */
+/**
+ * Adds the sidecar flags to `command`. `unfit` is the default for `--unfit`, which says what to do with a member that
+ * cannot have a sidecar.
+ */
 export function addSidecarFlags(command: Command, unfit: SidecarFlags['unfit']): Command {
   return command
     .addOption(

@@ -7,14 +7,17 @@ import type { Fields } from '../client/admin.ts';
 export interface CheckedStep {
   /** One row for each fence that answered, as /api/v1/stage returns it. */
   readonly fences: readonly Fields[];
-  /** Why the step would be refused, one line each. Empty if it would be taken. */
+  /** The reasons why the fences would refuse the stage change, one line per reason. Empty if they would accept it. */
   readonly reasons: readonly string[];
   /**
    * The error that the command would fail with if it ran without `--dry-run` or `--wait`. Undefined if the fences would
    * accept the stage change.
    */
   readonly refusal: Refusal | undefined;
-  /** Takes the step and prints the result. Rejects with a CliError if a fence refuses despite the earlier check. */
+  /**
+   * Applies the stage change and prints the result. Rejects with a CliError if a fence refuses the change despite the
+   * earlier check.
+   */
   take(): Promise<number>;
 }
 

@@ -7,7 +7,7 @@ import type { Stage } from '../../../core/policy/stage.ts';
 import { type CheckStep, stagesOf } from './checked-step.ts';
 import { listReasons } from './reasons.ts';
 
-/** Rejects with a CliError if the step would be refused. */
+/** Rejects with a CliError if the change to `stage` would be refused. */
 export async function dryRun(stage: Stage, check: CheckStep): Promise<number> {
   const checked = await check(stage);
   const { reasons } = checked;

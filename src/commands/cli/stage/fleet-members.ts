@@ -29,8 +29,8 @@ export interface Member {
   readonly isForeign: boolean;
   readonly isQuarantined: boolean;
   /**
-   * Why gateways do not fence the member's pod. Messages print this text after the pod's name. The pod may still run
-   * its own fence.
+   * The reason why the gateways run no fence for the member's pod. In messages, this text follows the pod's name. The
+   * pod may still run its own fence.
    */
   readonly whySkipped: string | undefined;
 }
@@ -76,8 +76,8 @@ export async function fleetOf(flags: FleetFlags): Promise<Fleet> {
       oneLine(`ringfence: this process has several rings; choose one with --ring: ${names}`),
     ]);
   }
-  // The fences of one ring in one process change stage together. Members fenced by the contacted process therefore need
-  // no separate request.
+  // Within one process, all fences of a ring change stage together. So a member needs no separate request if its fence
+  // runs in the process at `admin`.
   const here = new Set(fences.filter((fence) => keyOf(fence) === keyOf(first)).map(({ member }) => nameOf(member)));
   const token = admin === flags.admin ? flags.token : undefined;
   const { answer, fences: full } = await askAdoption({ admin, token, path: adoptionPath(String(first['name'])) });

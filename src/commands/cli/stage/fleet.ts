@@ -53,8 +53,8 @@ const AGAIN_MS = 200;
 const THERE = toned('command', 'ringfence stage observe --force   # or accept, if the fence cannot run at observe');
 
 /**
- * The fence rows that one admin API returned, or the reason for a failure. `isRefusal` means that a server at that
- * address responded with an error.
+ * The response of one admin API, with one entry per fence, or the reason why the request failed. `isRefusal` means that
+ * a server at that address responded with an error.
  */
 type Answer = readonly Fields[] | { readonly why: string; readonly isRefusal: boolean };
 
@@ -84,7 +84,10 @@ interface Said {
   /** Whether the request succeeded. Also true if no fence of this ring runs at that address. */
   readonly isOk: boolean;
   readonly text: string;
-  /** Set if a fence evaluated the step and refused it. That fence would also refuse the command without `--fleet`. */
+  /**
+   * Set if a fence evaluated the stage change and refused it. That fence would also refuse the command without
+   * `--fleet`.
+   */
   readonly isRefusedStep?: true;
 }
 
@@ -124,8 +127,8 @@ export async function openFleet(flags: FleetFlags, timeMs: number = OPEN_MS): Pr
 }
 
 /**
- * Checks the step with all fences of the ring, and then applies it to all of them. Rejects with a CliError that lists
- * the fences that refused or did not respond.
+ * Asks all fences of the ring whether they can change to `stage`, and then changes them all. Rejects with a CliError
+ * that lists the fences that refused or did not respond.
  */
 export async function stepFleet(stage: string, flags: FleetFlags, timeMs: number = STEP_MS): Promise<number> {
   const { refusal, take } = await checkFleet(stage, flags, timeMs);
@@ -133,7 +136,7 @@ export async function stepFleet(stage: string, flags: FleetFlags, timeMs: number
   return take();
 }
 
-/** Checks whether all fences of the ring would take the step. */
+/** Checks whether all fences of the ring would agree to change to `stage`. */
 export async function checkFleet(stage: string, flags: FleetFlags, timeMs: number = STEP_MS): Promise<CheckedStep> {
   const fleet = await fleetOf(flags);
   const { force = false } = flags;
@@ -161,9 +164,9 @@ export async function checkFleet(stage: string, flags: FleetFlags, timeMs: numbe
   const take = async (): Promise<number> => {
     const untilMs = performance.now() + timeMs;
     const answers = new Map(checked.answers);
-    // Other processes may have seen more stage commands than the first process that was contacted, so raise the
-    // sequence number above all of theirs. Keep this command's original timestamp, because a late response may report a
-    // command that was issued after this one.
+    // The sequence number came from the first process that was contacted, but other processes may have seen more stage
+    // commands. So raise the number above the highest that any process reported. Keep this command's original
+    // timestamp, because a late response may report a command that was issued after this one.
     const known = highestOrder([...answers.values()].flatMap(rowsOf).map(lastOrderIn));
     const callAt = callsOf(flags, body, { sequence: orderAfter(known, proposed).sequence, atMs: proposed.atMs });
     const ready = [...answers.keys()].filter((admin) => rowsOf(answers.get(admin)).length > 0);
@@ -173,8 +176,8 @@ export async function checkFleet(stage: string, flags: FleetFlags, timeMs: numbe
       goal.mayBeSilent(member) && !ready.includes(adminAt(member.address, fleet.admin));
     const said = sayRound(flags, fleet, { ...goal, mayBeSilent }, { ...checked, answers });
     const moved = [...answers.values()].flatMap(rowsOf).filter(({ error }) => error === undefined);
-    // Omit `fence_ahead` objections. A fence that was at a higher stage has by now either taken the same step, or been
-    // listed as not moved.
+    // Omit the warnings that another fence is at a higher stage (`fence_ahead`). By now, that fence has either changed
+    // to the same stage, or is listed as a failure.
     return finish(said, 'FAILED', there, [
       ...namedMembers('cuts off', moved, 'fence_ahead'),
       ...restartWarnings(moved),
@@ -219,7 +222,7 @@ function needToken({ token }: FleetFlags, { members }: Fleet, goal: Goal, there:
   ]);
 }
 
-/** Returns the sequence number and time for a new command. */
+/** Returns the sequence number and timestamp for a new `ringfence stage --fleet` command. */
 function newOrder({ lastOrder }: Fleet): StepOrder {
   return orderAfter(highestOrder([lastOrder]), { atMs: Date.now() });
 }
@@ -230,10 +233,10 @@ function callsOf(flags: FleetFlags, body: object, { sequence, atMs }: StepOrder)
 }
 
 /**
- * Sends a request to the process at `--admin` and to the gateways. Both the leader and the API server list the
- * gateways, and either list is enough. A NetworkPolicy may block a pod's admin port, so the gateways are tried first.
- * If no gateway has responded for a member within `gatewaysFirstMs`, the request also goes directly to that member's
- * address, on the same port as `--admin`.
+ * Sends a request to the process at `--admin` and to the gateways. The gateways' addresses can come from the leader or
+ * from the API server, and either source is enough. A NetworkPolicy may block a pod's admin port, so the gateways are
+ * tried first. If no gateway has reported on a member within `gatewaysFirstMs`, the request also goes directly to that
+ * member's address, on the same port as `--admin`.
  */
 async function askFleet(
   fleet: Fleet,
@@ -310,7 +313,8 @@ async function insist(call: AdminCall, untilMs: number): Promise<Answer> {
     // refusal, which is more informative.
     if ('why' in next) return 'why' in answer ? next : answer;
     answer = next;
-    // A refusal is not final if another change is in progress, or if the evidence has changed since the check.
+    // Retry if a refusal may be temporary: another stage change is in progress, or the fence's information about the
+    // members has changed since the check.
     if (!answer.some((row) => row['final'] === false && !isStarting(row))) break;
     await sleep(AGAIN_MS);
   }
@@ -345,8 +349,8 @@ function sayRound(flags: FleetFlags, fleet: Fleet, goal: Goal, round: Round): re
     const answer = answerOf(url);
     if (!('why' in answer) || ours.some((one) => !('why' in answerOf(one.admin))))
       return ours.flatMap((one) => sayRows(answerOf(one.admin), node));
-    // If the leader did not report this gateway, it may have no pod of the ring, so its failure is acceptable. If the
-    // gateway does have such a pod, that member's own line shows the failure.
+    // If the leader did not report this gateway, the gateway may have no pod of the ring. Its failure to respond is
+    // then acceptable. If it does have such a pod, the output line for that member shows the failure.
     const isOk = !goal.needsGateways || !fleet.gateways?.told.some((one) => one.node === node);
     return [{ isOk, text: `the gateway on ${node}: ${answer.why}` }];
   });

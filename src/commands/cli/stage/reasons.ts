@@ -1,4 +1,4 @@
-/** Formats the reasons why a step was refused. */
+/** Formats the reasons why a stage change was refused. */
 import { type Block, paragraph } from '../../../base/terminal/layout.ts';
 
 /** The maximum number of reasons to list. The rest are only counted. */

@@ -11,7 +11,7 @@ export function remark(kind: RemarkKind, text: string): Block {
   return paragraph(toned(TONES[kind], `  ${kind}: `), text, 4);
 }
 
-/** Returns warnings that a restart would undo the step on these fences, one per cause. */
+/** Returns warnings that restarting these fences would undo the stage change. There is one warning per cause. */
 export function restartWarnings(fences: readonly Fields[]): readonly Block[] {
   return [...new Set(fences.flatMap(({ restart }) => textOf(restart) ?? []))].map((text) => remark('warning', text));
 }

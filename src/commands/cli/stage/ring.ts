@@ -9,7 +9,7 @@ import type { ObjectionCode } from '../../../control/adoption/readiness/readines
 import { againstLines, type Fields, fieldsOf, listOf, textOf } from '../client/admin.ts';
 import { type RemarkKind, remark, restartWarnings } from './remark.ts';
 
-/** The maximum number of fences in one line, and of members in a list. The rest are only counted. */
+/** The output names up to NAMES_MAX fences in one line, and lists up to LINES_MAX members. It only counts the rest. */
 const NAMES_MAX = 3;
 const LINES_MAX = 20;
 
@@ -43,7 +43,10 @@ function reasonOf({ error, cuts, unknown }: Fields): string {
   return at < 0 ? why : why.slice(0, at).replace(/[:;] $/, '');
 }
 
-/** Lists each member once, even if several fences report it. Members that the step would cut off come first. */
+/**
+ * Lists each member once, even if several fences report it. The list starts with the members that the stage change
+ * would cut off.
+ */
 export function namedMembers(what: RemarkKind, rows: readonly Fields[], outdated?: ObjectionCode): readonly Block[] {
   const lines = (key: string, head: RemarkKind) =>
     rows

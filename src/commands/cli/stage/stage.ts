@@ -40,8 +40,8 @@ export interface StageFlags {
 }
 
 /**
- * If the fence refuses, rejects with a CliError. The error gives the fence's reason, the members that the step would
- * cut off, and any missing evidence.
+ * Changes the stage. Rejects with a CliError if the fence refuses the change. The error gives the fence's reason, the
+ * members that the change would cut off, and any information that the fence lacks to decide.
  */
 export async function setStage(name: string, flags: StageFlags): Promise<number> {
   const stage = STAGES.find((known) => known === name);
@@ -66,7 +66,7 @@ function waitMs({ wait = '', force, dryRun: isDryRun }: StageFlags): number {
   return timeoutMs;
 }
 
-/** Checks whether the fences at `--admin` would take the step. */
+/** Checks whether the fences at `--admin` would agree to change to `stage`. */
 async function checkHere(stage: Stage, flags: StageFlags): Promise<CheckedStep> {
   const { admin, token, fence: only, force = false } = flags;
   const body = { label: await ringKeyAt(flags), stage, force, check: true };
@@ -150,7 +150,10 @@ function named(what: RemarkKind, cuts: unknown, unknown: unknown, total: unknown
   return more > 0 ? [...lines, `  and ${more} more`] : lines;
 }
 
-/** Notes that do not block the step, such as foreign members that it cuts off. */
+/**
+ * Formats the notes that do not block a stage change. For example, a note may say that the change cuts off foreign
+ * members.
+ */
 function noted(notes: unknown): Block[] {
   return listOf(notes).flatMap((note) => {
     const text = textOf(note);

@@ -39,7 +39,7 @@ class StageWait {
   readonly #endMs: number;
   /** Undefined until a fence has reported its stage. */
   #direction: 'up' | 'down' | undefined;
-  /** The lowest stage at the last check, or the last step that was taken. */
+  /** The lowest stage of any fence at the last check, or the stage that this command has set since then. */
   #reached: Stage | undefined;
   /**
    * The sequence number of the last stage command, as seen at the previous check. Undefined after this wait has taken a
@@ -102,8 +102,8 @@ class StageWait {
   }
 
   /**
-   * A stage request sets all fences to the same stage, including fences that are already at a higher one. When stepping
-   * up, this returns a reason to wait if the step would lower any fence.
+   * A stage request sets all fences to the same stage, including fences that are already at a higher one. If the
+   * command is raising the stage but some fence is already above `step`, this returns a reason to wait.
    */
   #obstacle(step: Stage, { lowest, highest }: Position): string | undefined {
     const wouldLower = this.#direction === 'up' && isBelow(step, highest);
@@ -112,10 +112,11 @@ class StageWait {
       : undefined;
   }
 
-  /** Takes the step. Resolves with the reason if a fence refuses despite the earlier check. */
+  /** Changes the stage to `step`. If a fence refuses despite the earlier check, resolves with that fence's reason. */
   async #take(step: Stage, checked: CheckedStep): Promise<string | undefined> {
     this.#sequence = undefined;
-    // When stepping down, record the step first, so that it is not mistaken for someone else lowering the stage.
+    // When lowering the stage, record the new stage before requesting it. Otherwise the next check could conclude that
+    // someone else has lowered the stage.
     if (this.#direction === 'down') this.#reached = step;
     try {
       await checked.take();

@@ -82,8 +82,8 @@ export function readinessTone(readiness: unknown): Tone {
 }
 
 /**
- * Some stage changes are not safe yet, but only need more time. This returns the text to append to the verdict on such
- * a change. `wait` is a text such as "wait about 9 min".
+ * Some stage changes are not safe yet, but only need more time. For such a change, this returns the end of the message,
+ * such as " yet (wait about 9 min)". `wait` is the text inside the parentheses.
  */
 export function waitSuffix(wait: string | undefined): string {
   return wait === undefined ? '' : ` yet (${wait})`;

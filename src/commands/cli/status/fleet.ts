@@ -32,7 +32,7 @@ import { awayLines, summaryParts } from './summary.ts';
 const MEMBERS_MAX = 12;
 const MISSING_MAX = 3;
 
-/** A fence's response is shown with its age once it is older than this. */
+/** If a fence last responded longer ago than this, the output shows the age of that response. */
 const FENCE_FRESH_MS = 5_000;
 
 const HEADS = ['NAME', 'ADDRESS', 'STATE', 'BELONGS', 'FENCE', 'PINGS', 'SENT LABEL', 'SENT UNLABELLED', 'WHY'];
@@ -102,7 +102,8 @@ async function printRings({ ring, token, verbose }: StatusFlags, here: GatewayFe
   const figures = `${count(all.length, 'fence')} in ${count(rings.length, 'ring')} on ${count(answered.length + 1, 'node')}`;
   const silent = missing.map((line) => toned('warn', line));
   const judged = asked.flatMap((one) => one.judged ?? []);
-  // Gateways on older Ringfence releases serve no overview, so fall back to the verbose form.
+  // The summary needs the overview, which is the data behind the web UI. Gateways on older Ringfence releases do not
+  // serve it, so fall back to the verbose output.
   if (verbose === true || judged.length < asked.length) {
     const parts = asked.map((one) => fleetLines(ringOf(one.told), one.judged?.verdict));
     printReport(undefined, [[figures, ...silent], ...parts]);
@@ -116,13 +117,16 @@ async function printRings({ ring, token, verbose }: StatusFlags, here: GatewayFe
 
 interface AskedRing {
   readonly told: readonly Fields[];
-  /** The ring's entry in the overview. The overview comes from the gateway that runs the ring's first fence. */
+  /**
+   * The ring's entry in the overview (the data behind the web UI), as served by the gateway that runs the ring's first
+   * fence.
+   */
   readonly judged: RingOverview | undefined;
 }
 
 /**
- * `calls` has one call per fence of the ring. `overviews` caches the overviews by admin API, so that each is queried
- * once.
+ * Queries the state of one ring. `calls` has one admin API request for each of the ring's fences. `overviews` caches
+ * each gateway's overview (the data behind the web UI), so that it is fetched only once.
  */
 async function askRing(
   ring: string,

@@ -18,7 +18,7 @@ import { stepLines } from './ring-summary.ts';
 
 /** The maximum number of lines in a list of pods. The rest are only counted, and --json has all of them. */
 const POD_LINES = { max: 12, flag: '--json' };
-/** The maximum number of obstacles to list for the next step. `ringfence stage` lists all of them. */
+/** The maximum number of reasons to list when the next stage change is blocked. `ringfence stage` lists all of them. */
 const AGAINST_MAX = 2;
 /** The maximum number of rejected peers to list per ring. /api/v1/rejections has all of them. */
 const PEERS_MAX = 3;
@@ -103,7 +103,10 @@ function hasAlarms({ mergeAlarms }: Fields): boolean {
   return Number(fieldsOf(mergeAlarms)['total']) > 0;
 }
 
-/** `judged` is the same ring in the overview. `said` is the verdict at the top of the output. */
+/**
+ * Formats one ring. `ring` comes from the gateway's status, and `judged` is that ring's entry in the overview. `said`
+ * is the verdict that was already printed at the top of the output.
+ */
 function ringLines(ring: Fields, judged: RingOverview | undefined, said: Verdict | undefined): readonly Block[] {
   const { total, fenced } = fieldsOf(ring['pods']);
   const alarms = fieldsOf(ring['mergeAlarms']);
@@ -171,7 +174,7 @@ function moreLine({ total, shown }: Fields): readonly Block[] {
   return more > 0 ? [line('', `and ${more} more`)] : [];
 }
 
-/** Describes the next step, or what it is waiting for. */
+/** Describes the ring's next stage change: whether it is safe, or what it is waiting for. */
 function nextLines(ring: Fields, judged: RingOverview | undefined): readonly Block[] {
   const next = fieldsOf(ring['next']);
   const to = textOf(next['to']);
@@ -202,7 +205,10 @@ function nextLines(ring: Fields, judged: RingOverview | undefined): readonly Blo
   ];
 }
 
-/** Formats an obstacle. If only one or two fences report it, they are identified. */
+/**
+ * Formats one reason why the next stage change is blocked. If only one or two fences report that reason, the line names
+ * those fences.
+ */
 function objectionLine({ text, fences }: Fields, total: unknown): string {
   const names = listOf(fences).map(textOf);
   const who =

@@ -19,26 +19,37 @@ import { sentenceOf } from '../client/overview.ts';
 import { firstOf, isSaid, namesText, readinessTone, waitSuffix } from './findings.ts';
 
 const NAME_WIDTH = 9;
-/** The maximum number of lines of each kind: alarms, warnings, problems, obstacles, or notes on the step. */
+/**
+ * The maximum number of lines of each kind: alarms, warnings, problems, reasons that block the next stage change, and
+ * notes about that change.
+ */
 const LINES_MAX = 3;
 
 export const READINESS: Readonly<Record<string, string>> = { safe: 'safe', unsafe: 'NOT SAFE', unknown: 'unknown' };
 
 export interface ShownRing {
   readonly ring: RingOverview;
-  /** The status of the ring's chosen fences. Empty with `--fleet`, which does not request it. */
+  /**
+   * The status of each fence of this ring that the command's flags select. Empty with `--fleet`, which does not request
+   * the status of individual fences.
+   */
   readonly fences: readonly FenceStatus[];
   /** The text that follows the ring's name and stage in the heading. */
   readonly subtitle: Text;
-  /** The flags that print every note and every obstacle of the ring. */
+  /**
+   * The command-line flags that show the ring in full, with every note and every reason that blocks its next stage
+   * change.
+   */
   readonly detailFlags: string;
-  /** Set on a gateway, which has already listed the fences' problems by pod, above the rings. */
+  /**
+   * Set if the fences' problems were already printed. A gateway's status lists them by pod, before it lists the rings.
+   */
   readonly areProblemsListed?: boolean;
 }
 
 /**
- * `said` is the verdict at the top of the output. `isOnly` means that no other ring is shown, which leaves space for
- * the notes on the step.
+ * Formats one ring. `said` is the verdict that was already printed at the top of the output. `isOnly` means that no
+ * other ring is shown, which leaves space for the notes about the next stage change.
  */
 export function ringLines(shown: ShownRing, said: Verdict | undefined, isOnly: boolean): Block[] {
   const { ring, fences, subtitle, areProblemsListed = false } = shown;
@@ -117,8 +128,8 @@ function deniedLines({ outsiders, knocks }: RingOverview): Block[] {
 }
 
 /**
- * `isTroubled` means that the output has already reported something that needs attention. The wording for a safe step
- * must then not suggest that the ring is healthy.
+ * `isTroubled` means that the output has already reported something that needs attention. Even if the next stage change
+ * is safe, the wording must then not suggest that the ring is healthy.
  */
 function nextLines(shown: ShownRing, isTroubled: boolean, isOnly: boolean): Block[] {
   const { ring, fences, detailFlags } = shown;

@@ -26,7 +26,7 @@ import { printReport } from './findings.ts';
 import { gatewayParts, nodeHeading, podParts } from './gateway.ts';
 import { awayLines, summaryParts } from './summary.ts';
 
-/** The maximum number of member rows, and of lines per pod list, in the summary. */
+/** The summary shows at most this many members. POD_LINES limits each list of pods in the same way. */
 const MEMBERS_MAX = 6;
 const POD_LINES = { max: 3, flag: '--verbose' };
 
@@ -59,8 +59,8 @@ export async function printStatus(flags: StatusFlags): Promise<number> {
     ]);
     return EXIT.ok;
   }
-  // The summary needs an overview and a verdict. Older Ringfence releases serve no overview, and a ring without a fence
-  // has no verdict. If either is missing, print the details instead.
+  // The summary needs both `overview` and `verdict`. The admin API of older Ringfence releases serves no overview, and
+  // there is no verdict on the health of a ring that has no fence. If either is missing, print the details instead.
   if (flags.verbose !== true && overview !== undefined && verdict !== undefined) {
     printReport(verdict, summaryOf(answer, overview, flags));
     return EXIT.ok;
@@ -87,8 +87,8 @@ export function summaryOf(status: Status, overview: Overview, flags: StatusFlags
   const node = status.gateway === undefined || flags.fence !== undefined ? undefined : fieldsOf(status.gateway);
   const rings = chosenRings(overview, flags).map((ring) => {
     const fences = chosen.filter(({ name }) => ring.fences.includes(name));
-    // On a gateway, --verbose alone does not print every obstacle and note of the next step, so suggest --fence as
-    // well.
+    // On a gateway, --verbose alone does not print all the obstacles to the next stage change, or all the notes about
+    // it. So suggest --fence as well.
     const detailFlags = node === undefined ? '--verbose' : `--verbose --fence ${shellWord(ring.fences[0] ?? '')}`;
     return { ring, fences, subtitle: fencesText(ring, fences), detailFlags, areProblemsListed: node !== undefined };
   });
@@ -111,8 +111,8 @@ export function summaryOf(status: Status, overview: Overview, flags: StatusFlags
 }
 
 /**
- * Summarises the fences, as in "fence traces, ready" or "3 fences (1 at accept), 2 NOT READY". The heading already
- * shows the lowest stage.
+ * Summarises the fences, as in "fence NAME, ready" or "3 fences (1 at accept), 2 NOT READY". The text leaves out the
+ * lowest stage, because the heading already shows it.
  */
 function fencesText({ ladder }: RingOverview, fences: readonly FenceStatus[]): Text {
   const [only] = fences.length === 1 ? fences : [];
@@ -133,7 +133,10 @@ function fencesText({ ladder }: RingOverview, fences: readonly FenceStatus[]): T
   ];
 }
 
-/** A merge comes first, then a fence that is not ready. */
+/**
+ * Ranks a fence for sorting. A fence that has detected a ring merge is the most urgent, followed by a fence that is not
+ * ready.
+ */
 function urgencyOf({ ring, ready }: FenceStatus): number {
   return (ring?.mergeAlarms.total ?? 0) > 0 ? 2 : Number(!ready);
 }

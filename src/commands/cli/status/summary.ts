@@ -21,7 +21,7 @@ const RING_ROWS_MAX = 12;
 const NOTES_MAX = 5;
 
 interface SummaryOptions {
-  /** The verdict at the top of the output, which is not repeated. */
+  /** The overall verdict. It is already printed at the top of the output, so the summary does not repeat it. */
   readonly verdict: Verdict | undefined;
   /** The maximum number of rows in the member table, which replaces the ring table if there is only one ring. */
   readonly membersMax: number;
@@ -92,8 +92,8 @@ function nextCell({ merge, problems, verdict, ladder: { next, advice } }: RingOv
 }
 
 /**
- * The rows arrive sorted by the server. At the top are foreign members, members that may be foreign, and members that
- * block the next step.
+ * The server has already sorted the rows. Foreign members, members that may be foreign, and members that block the next
+ * stage change come first.
  */
 function memberTable({ members }: RingOverview, rowsMax: number): Block[] {
   const rows = members.rows.slice(0, rowsMax).map(memberRow);
@@ -124,8 +124,8 @@ function fenceCell({ fence, fenceHeard = null }: MemberRow): string {
 }
 
 /**
- * Lists each warning once, and names the affected rings unless it affects all of them. Permanent notes appear only with
- * --verbose.
+ * Lists each warning once. If a warning affects only some rings, its line names those rings. Findings that are only
+ * informational are left for --verbose.
  */
 function noteLines(rings: readonly ShownRing[]): Block[] {
   const noted = rings.flatMap(({ ring, fences }) =>

@@ -37,11 +37,11 @@ interface Fact {
   readonly key: string;
   readonly text: Text;
   /**
-   * The fact is printed again when this value changes. It defaults to `text`. Set it if the text contains counts or
-   * durations that change too often.
+   * The line is printed again when this value changes. The default value is `text`. Set `version` if the text contains
+   * counts or durations that change too often.
    */
   readonly version?: string;
-  /** The line to print when the fact no longer holds. */
+  /** The line to print when the condition that `text` describes has ended. */
   readonly end?: string | undefined;
 }
 
@@ -110,7 +110,7 @@ function ringFacts(ring: RingOverview): Fact[] {
     ...rejections.rows.toReversed().map((row) => ({
       key: `rejection ${row.id}`,
       text: rejectionText(row),
-      // This fact is printed again only when its count doubles, so that a flood produces only a few lines.
+      // Print this line again only when the number of rejections doubles, so that a flood produces only a few lines.
       version: `${Math.floor(Math.log2(row.count))}`,
     })),
   ];

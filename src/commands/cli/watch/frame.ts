@@ -1,6 +1,6 @@
 /**
- * Lays out one screen of `ringfence watch`, and handles key presses. The verdict and the list of keys stay in place;
- * the view between them scrolls.
+ * Lays out one screen of `ringfence watch`, and handles key presses. The health summary (`verdict`) stays at the top,
+ * and the list of keys stays at the bottom. The content between them scrolls.
  */
 
 import { linesOf } from '../../../base/terminal/layout.ts';
@@ -25,7 +25,10 @@ const VIEWS = ['ring', 'members', 'rejections', 'all'] as const;
 /** The user's position: view, ring and scroll offset. */
 export interface Place {
   readonly view: (typeof VIEWS)[number];
-  /** Undefined until the user has chosen a view or a ring. Until then the worst ring is shown. */
+  /**
+   * The ID of the selected ring. Undefined until the user chooses a view or a ring. While it is undefined, the screen
+   * shows the least healthy ring.
+   */
   readonly ring: string | undefined;
   /** The scroll offset: the index of the view's first visible line. */
   readonly top: number;
@@ -33,7 +36,9 @@ export interface Place {
 
 export const START: Place = { view: 'ring', ring: undefined, top: 0 };
 
-/** The maximum number of rows for the verdict, and for everything except the view. */
+/**
+ * Height limits, in rows: the first for the health summary, the second for all parts of the screen that do not scroll.
+ */
 const VERDICT_ROWS_MAX = 3;
 const FIXED_ROWS_MAX = VERDICT_ROWS_MAX + 6;
 
@@ -59,7 +64,7 @@ function shownRing({ rings, worst }: Overview, { ring }: Place): RingOverview | 
   return rings.find(({ id }) => id === ring) ?? rings.find(({ id }) => id === worst) ?? rings[0];
 }
 
-/** Returns lines that fill `size`, and the position clamped to the length of the view. */
+/** Returns the lines of one full screen. Also returns `place`, adjusted so that it does not scroll past the content. */
 export function frameOf(known: Known, place: Place, { columns, rows }: Size): { lines: Text[]; place: Place } {
   const ring = shownRing(known.overview, place);
   const head = headLines(known, place.view === 'all' ? undefined : ring, columns).slice(0, rows - 1);

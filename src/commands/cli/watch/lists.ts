@@ -1,4 +1,7 @@
-/** The list views of `ringfence watch`: members, rejections, and all rings with a gateway's pods. */
+/**
+ * The list views of `ringfence watch`. One lists members, and one lists rejections. The third lists all rings and the
+ * gateway's pods.
+ */
 
 import { type Block, paragraph } from '../../../base/terminal/layout.ts';
 import { table } from '../../../base/terminal/table.ts';

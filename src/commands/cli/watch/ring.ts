@@ -1,6 +1,6 @@
 /**
- * The main view of `ringfence watch`: problems, the ring and the senders outside it, any merge and its fix, and the
- * next stage.
+ * The main view of `ringfence watch`. It shows problems, the ring, and senders from outside the ring. It also shows the
+ * next stage and, if rings have merged, how to separate them.
  */
 
 import { type Block, linesOf, paragraph } from '../../../base/terminal/layout.ts';

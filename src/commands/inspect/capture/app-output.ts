@@ -12,8 +12,9 @@ const FORMS: readonly (readonly [CaptureReason, readonly RegExp[]])[] = [
     [
       // memberlist, Serf, Consul and Nomad.
       /\[(?:TRACE|DEBUG|INFO|WARN|ERR|ERROR)\]:? /,
-      // logfmt and JSON, as used by Grafana's apps, Alertmanager, and HashiCorp ("@level"). A container runtime's JSON
-      // log escapes the quotes again.
+      // Matches the level field in logfmt and JSON logs. Grafana's apps and Alertmanager call it "level", and
+      // HashiCorp's apps call it "@level". The quotes may be escaped, because a container runtime may wrap each line in
+      // its own JSON.
       /\blevel(?:=|\\?"{1,2}: ?\\?)"{0,2}(?:trace|debug|info|warn|error)/i,
       // Fragments of log lines that lack the log level.
       /\b(?:memberlist|serf): [A-Za-z]| msg="/,
@@ -24,15 +25,15 @@ const FORMS: readonly (readonly [CaptureReason, readonly RegExp[]])[] = [
     [
       // The member tables of serf, consul and nomad, even if exported from a spreadsheet.
       /[:\s]\d{1,5}["\s,;|]{1,80}(?:alive|leaving|left|failed)\b/,
-      // The JSON of serf, of Consul's API, and of dskit's page.
+      // Matches a member list in JSON, from serf, Consul's API or dskit's memberlist status page.
       /"(?:members|ProtocolCur|SortedMembers)":/,
-      // dskit's page as HTML, or as text from a browser.
+      // Matches dskit's memberlist status page, either as HTML or as text copied from a browser.
       /(?:^|>)[^<>]{0,40}\bmemberlist:? (?:status|cluster members)\b/i,
     ],
   ],
 ];
 
-/** Failures that mean only that the text contains no packet. */
+/** These failures do not name a specific defect. They only say that no packet was found in the text. */
 const VAGUE: ReadonlySet<CaptureReason> = new Set(['no_hex', 'hex_unknown', 'hex_length', 'base64']);
 
 /**

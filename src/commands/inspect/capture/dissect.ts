@@ -12,7 +12,9 @@ import { type Connection, type ConnectionSink, createTcpTable, decodeTcp, type E
 import { type InnerFrame, isEncryptedTunnel, openTunnel } from './tunnel.ts';
 
 export interface Datagram extends Moment {
-  /** Undefined for a bare gossip packet from hex text, which has no addresses. */
+  /**
+   * Undefined if the input was a gossip packet written as hex digits. Such input has no IP header, and so no addresses.
+   */
   readonly source: Endpoint | undefined;
   readonly destination: Endpoint | undefined;
   /** The UDP payload, as a view that is valid until the callback returns. */
@@ -22,7 +24,7 @@ export interface Datagram extends Moment {
 }
 
 interface DissectOptions {
-  /** Packets with a gossip port on either side are decoded. All others are only counted. */
+  /** A packet is decoded if its source or destination port is a gossip port. All other packets are only counted. */
   readonly isGossipPort: (port: number) => boolean;
   datagram(datagram: Datagram): void;
   /** Called for each new connection; the returned sink receives its events. */
@@ -30,8 +32,8 @@ interface DissectOptions {
 }
 
 /**
- * Frame counts by outcome. Each frame is counted once, in the first category that applies. `cut` and the tunnel counts
- * overlap with the other categories.
+ * Frame counts by outcome. Each frame is counted in the first category that applies. The exceptions are `cut`,
+ * `tunnelled` and `encryptedTunnel`: a frame that is counted there may also be counted in another category.
  */
 export interface DissectCounts {
   frames: number;

@@ -89,7 +89,7 @@ export const CAPTURE_SENTENCES = {
 export interface FormatReader {
   /** Reads one record. Returns true on success, and false if the queue does not hold a complete record yet. */
   step(): boolean | CaptureFailure;
-  /** Reads any data that is complete only once the file has ended. */
+  /** Called at the end of the file. Reads any remaining data that `step` could not recognise as complete. */
   end?(): CaptureFailure | undefined;
   skipped?(): readonly Skipped[];
 }

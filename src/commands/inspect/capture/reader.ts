@@ -38,7 +38,7 @@ const REFUSED: readonly (readonly [RegExp, CaptureReason])[] = [
   [/^fd377a58/, 'xz'],
   [/^425a683/, 'bzip2'],
   [/^04224d18/, 'lz4'],
-  // Network Monitor, and the pcap of some routers.
+  // Microsoft Network Monitor files, and the pcap variant that some routers write.
   [/^(?:474d4255|34cdb2a1|a1b2cd34)/, 'other_format'],
   // A pcap file that a tool has corrupted by saving it as text. The tool decoded the first byte with code page 437, 850
   // or 1252, or replaced it with U+FFFD, and then encoded the result as UTF-16 or UTF-8.

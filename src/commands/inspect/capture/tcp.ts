@@ -50,7 +50,9 @@ export interface TcpSegment {
   readonly flags: number;
   /** A view of the captured payload. */
   readonly payload: Uint8Array;
-  /** The number of payload bytes lost to the snapshot length. */
+  /**
+   * The number of payload bytes that were not captured, because the packet exceeded the snapshot length (`tcpdump -s`).
+   */
   readonly missing: number;
 }
 
@@ -221,7 +223,8 @@ function takeSegment(side: TcpSide, { seq, flags, payload, missing }: TcpSegment
 }
 
 /**
- * The limit on out-of-order bytes that one side buffers while it waits for missing ones: four default receive windows.
+ * The maximum number of out-of-order bytes that are buffered for one direction of a connection until the missing bytes
+ * arrive. The value is four times the default TCP receive window.
  */
 export const TCP_HELD_MAX_BYTES = 1024 * 1024;
 
@@ -243,7 +246,7 @@ interface SideSink {
 interface HeldSegment {
   readonly seq: number;
   readonly bytes: Uint8Array;
-  /** The number of bytes after `bytes` that were lost to the snapshot length. */
+  /** The number of bytes after `bytes` that were not captured, because the packet exceeded the snapshot length. */
   readonly missing: number;
 }
 
@@ -275,8 +278,8 @@ export class TcpSide {
   }
 
   /**
-   * Adds `bytes`, followed by `missing` bytes lost to the snapshot length. Returns false if they are outside the
-   * window.
+   * Adds a segment. `bytes` is the captured payload, and `missing` is the number of further bytes that were not
+   * captured. Returns false if the segment is outside the TCP window.
    */
   segment(seq: number, bytes: Uint8Array, missing: number): boolean {
     const distance = distanceTo(seq, this.#next);
@@ -305,7 +308,10 @@ export class TcpSide {
     if (this.#finSeq !== undefined && !this.isFinished()) this.#skipTo(this.#finSeq);
   }
 
-  /** Delivers the new bytes of a segment that starts at or before the next expected byte. */
+  /**
+   * Delivers a segment, but skips any bytes that were already delivered. The segment must start at or before the next
+   * expected byte.
+   */
   #give(seq: number, bytes: Uint8Array, missing: number): void {
     const known = distanceTo(this.#next, seq);
     const size = bytes.length + missing;

@@ -58,7 +58,10 @@ function verdictLines(report: Report): Block[] {
   ];
 }
 
-/** The headline says that there are no findings only if the capture contained readable gossip. */
+/**
+ * Returns the report's headline. If the capture has no findings but also no readable gossip, the headline says
+ * "unknown" instead of "none".
+ */
 function headline({ findings, observations, flows, problems }: Report): Text {
   if (findings.length > 0) return toned('bad', `Findings (${findings.length})`);
   if (observations.length > 0) return toned('warn', `Findings: ${observations.length} to check`);

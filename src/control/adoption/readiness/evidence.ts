@@ -1,6 +1,6 @@
 /**
- * Collects the facts about the other members as plain values. They come from gossip, DNS, the peer table, labelled
- * pings and other fences. No I/O.
+ * Collects the facts about the other members as plain values. The sources are gossip, DNS, this fence's traffic records
+ * for each peer, pings that carry the cluster label, and other fences. No I/O.
  */
 
 import { endpointKey } from '../../../core/gossip/gossip.ts';
@@ -20,8 +20,8 @@ export interface ProbeLeg {
   readonly askedMs: number;
   readonly answeredMs: number;
   /**
-   * The cluster label on the last response. Undefined if the fence could not see the label. The fence never sees it
-   * over TCP, and sees it over UDP only if the response arrives directly at the fence's own socket.
+   * Whether the last response carried our cluster label (`own`) or no label (`none`). Undefined if the fence cannot
+   * tell. It can tell only for a UDP response that arrives directly at the fence's own socket.
    */
   readonly answer: 'own' | 'none' | undefined;
   /** When the first of the currently unanswered pings was sent, or 0 while the member responds. */
@@ -40,7 +40,7 @@ export interface ProbeReport {
   readonly padded?: ProbeLeg;
 }
 
-/** All reasons why a query to an admin API can leave the member's fence unknown. */
+/** All reasons why a query to the admin API at a member's address can fail to identify the member's fence. */
 export const FENCE_PROBLEMS = [
   'timeout',
   'unreachable',
@@ -55,15 +55,18 @@ export const FENCE_PROBLEMS = [
 ] as const;
 export type FenceProblem = (typeof FENCE_PROBLEMS)[number];
 
-/** A fence of this ring whose app has never opened the gossip port that the fence guards (idle.ts). */
+/** A fence of this ring whose gossip port is unused: its app has never opened that port (idle.ts). */
 export interface UnusedFence {
   readonly stage: Stage;
   readonly starting: boolean;
 }
 
-/** The result of querying the admin API at a member's address. */
+/** What we learned about a member's fence by querying the admin API at the member's address. */
 export type FenceReport =
-  /** A fence that reports our label, and guards the member that gossip lists at that address. */
+  /**
+   * The member has a fence. That fence reports our cluster label, and its app is the member that gossip lists at the
+   * address.
+   */
   | {
       readonly outcome: 'fence';
       readonly atMs: number;
@@ -82,16 +85,16 @@ export type FenceReport =
       readonly atMs: number;
       readonly problem: FenceProblem;
       /**
-       * The name of the member that the responding fence guards. Set if that fence has our cluster label, but gossip
-       * lists either no member or a different member at the address.
+       * The member name of the responding fence's app. Set if that fence has our cluster label, but gossip does not
+       * list its app at the address. Gossip may list another member there, or none.
        */
       readonly member?: string;
       /**
-       * The address and port that `member` advertises. Omitted if `member` advertises the address that is listed for
-       * it.
+       * The address and port that `member` advertises. Omitted if DNS or the API server lists that same address for the
+       * member.
        */
       readonly advertises?: string;
-      /** Set if the responding fence guards no member, because the app does not use that gossip port. */
+      /** Set if the responding fence's app is not a member, because the app does not use that gossip port. */
       readonly unused?: UnusedFence;
     };
 
@@ -100,7 +103,7 @@ export function currentStageOf(fence: FenceReport | undefined): Stage | undefine
   return fence?.outcome === 'fence' && !fence.isOutdated ? fence.stage : undefined;
 }
 
-/** Whether the member's fence has not responded since our own fence changed stage. */
+/** Whether our own fence has changed stage since the member's fence last responded. */
 export function hasOutdatedFence({ fence }: Pick<Evidence, 'fence'>): boolean {
   return fence?.outcome === 'fence' && fence.isOutdated === true;
 }
@@ -113,13 +116,13 @@ export interface Evidence extends GossipSigns {
   /** Undefined if gossip lists no member at the address. */
   readonly name: string | undefined;
   readonly address: string;
-  /** Its gossip port, or our own port if gossip lists no member at the address. */
+  /** The member's gossip port, or our own port if gossip lists no member at the address. */
   readonly port: number;
-  /** Undefined if gossip lists no member at the address. */
+  /** The member's state in gossip. Undefined if gossip lists no member at the address. */
   readonly state: MemberState | undefined;
-  /** When gossip last mentioned it. */
+  /** When gossip last mentioned the member. */
   readonly lastMentionedMs: number;
-  /** When its state or its address last changed. */
+  /** When the member's state or address last changed. */
   readonly changedMs?: number;
   readonly listed: boolean;
   readonly admitted: boolean;
@@ -129,20 +132,21 @@ export interface Evidence extends GossipSigns {
    */
   readonly leaving: boolean;
   /**
-   * Whether several members share the peer's address, or the address sent two different cluster labels. In either case,
-   * traffic from the address proves nothing about this member.
+   * Whether traffic from the address might come from someone other than this peer. That is the case if several members
+   * share the address, or if the address sent two different cluster labels. Such traffic proves nothing about this
+   * peer.
    */
   readonly ambiguous: boolean;
-  /** Set if quarantine strips it from gossip at `accept` or higher (quarantined.ts). */
+  /** Set if quarantine removes this member from gossip at `accept` or higher (quarantined.ts). */
   readonly quarantined?: true;
   /**
    * When the peer last sent our label in a way that a single forged datagram cannot imitate: on a connection, or in
    * response to a ping.
    */
   readonly ownMs: number;
-  /** Whether `ownMs` is within memory.window. */
+  /** Whether the peer sent our cluster label recently: `ownMs` is no older than the `memory.window` setting. */
   readonly hasRecentOwnLabel: boolean;
-  /** Its unlabelled frames within memory.window, including any forged ones. */
+  /** The unlabelled frames that came from the peer's address within `memory.window`, including any forged ones. */
   readonly unlabelled: { readonly count: number; readonly sinceMs: number; readonly lastMs: number } | undefined;
   readonly probe: ProbeReport | undefined;
   readonly fence: FenceReport | undefined;
@@ -171,16 +175,16 @@ export interface EvidenceSources {
   /** When a full member table was last read, or 0 if never. */
   readonly tableMs: number;
   readonly members: readonly MemberView[];
-  /** The addresses that DNS lists, in the format of formatAddress. */
+  /** The addresses that DNS lists for the ring, as strings from `formatAddress`. */
   readonly listed: readonly string[];
   /**
-   * The addresses in `listed` at which it is no problem if gossip has no member. Such an address is treated as listed
-   * only while gossip reports an alive or suspect member at it.
+   * The addresses in `listed` that do not need to have a member. Such an address is treated as listed only while gossip
+   * reports an alive or suspect member there.
    */
   readonly optional?: ReadonlySet<string> | undefined;
   /**
-   * A member can have two addresses in DNS, but gossips at only one of them. These are the addresses in `listed` that
-   * such members do not gossip at (spare-addresses.ts).
+   * The unused second addresses in `listed` (spare-addresses.ts). DNS can list two addresses for one member, but the
+   * member gossips at only one of them.
    */
   readonly spare: ReadonlySet<string>;
   readonly records: readonly PeerFacts[];
@@ -206,11 +210,11 @@ export interface Target {
 }
 
 /**
- * Returns one row for each of these:
- * - every other member that gossip mentioned within the window (or since the last full table, if that is older), unless
- *   it is permanently gone;
- * - every further address that DNS lists;
- * - every other allowed address that sent unlabelled frames within the window.
+ * Returns one Evidence for each of these peers:
+ * - Each other member that gossip mentioned within `windowMs`, unless the member is permanently gone. If the last full
+ *   member table is older than `windowMs`, the period extends back to that table.
+ * - Each remaining address that DNS lists.
+ * - Each remaining allowed address that sent unlabelled frames within `windowMs`.
  */
 export function gatherEvidence(sources: EvidenceSources): Evidence[] {
   const { nowMs, windowMs, tableMs, members, local, records } = sources;
@@ -218,9 +222,9 @@ export function gatherEvidence(sources: EvidenceSources): Evidence[] {
   const inUse = new Set(others.filter(isAliveOrSuspect).map(({ address }) => address));
   const isExpected = (address: string) => !sources.optional?.has(address) || inUse.has(address);
   const listed = new Set(sources.listed.filter((address) => !local.has(address) && isExpected(address)));
-  // Members that gossip has not mentioned within the window are normally left out. But full member tables can be
-  // further apart than the window: an isolated app may take a minute to complete its first push/pull. So a member of
-  // the last full table is kept until the next table arrives.
+  // A member is normally left out if gossip has not mentioned it within `windowMs`. But the next full member table can
+  // take longer than that to arrive: an isolated app may need a minute to complete its first push/pull. So keep the
+  // members of the last full table until the next one arrives.
   const sinceMs = tableMs > 0 ? Math.min(nowMs - windowMs, tableMs) : nowMs - windowMs;
   const recent = others.filter((member) => member.lastSeenMs >= sinceMs && !isPermanentlyGone(member, listed, sources));
   const staying = recent.filter(({ state }) => state !== 'left');
@@ -351,7 +355,7 @@ export interface LabelRegression {
   /** Undefined if gossip lists no member at the address, or several. */
   readonly name: string | undefined;
   readonly address: string;
-  /** When it last sent an unlabelled frame. */
+  /** When the address last sent an unlabelled frame. */
   readonly lastMs: number;
 }
 
@@ -409,10 +413,13 @@ export interface StaleDestination {
 }
 
 interface StaleDestinationTracker {
-  /** Records the addresses that DNS lists now. Pass the same array for as long as the list is unchanged. */
+  /**
+   * Records the addresses that DNS lists now. Changes are detected by array identity, so pass the same array until the
+   * list changes.
+   */
   note(listed: readonly string[], nowMs: number): void;
   isEmpty(): boolean;
-  /** Returns the addresses that left DNS and that our app has sent to afterwards, most recent first. */
+  /** Returns the addresses that our app has sent to after they were removed from DNS, most recent first. */
   sentTo(
     records: readonly Pick<PeerRecord, 'address' | 'lastSentMs'>[],
     evidence: readonly Pick<Evidence, 'name' | 'address'>[],
@@ -420,7 +427,7 @@ interface StaleDestinationTracker {
   ): StaleDestination[];
 }
 
-/** Tracks the addresses that have left DNS. `windowMs` is how long each is remembered. */
+/** Tracks the addresses that were removed from DNS. Each address is remembered for `windowMs`. */
 export function createStaleDestinationTracker(windowMs: number): StaleDestinationTracker {
   const left = new Map<string, number>();
   let last: readonly string[] = [];
@@ -441,8 +448,8 @@ export function createStaleDestinationTracker(windowMs: number): StaleDestinatio
     sentTo(records, evidence, nowMs) {
       const sent = new Map<string, number>();
       for (const { address, lastSentMs } of records) {
-        // The engine thread records sends concurrently, so `lastSentMs` can be later than `nowMs`. Such a send counts
-        // as recent.
+        // The engine thread, which forwards the traffic, updates `lastSentMs` concurrently. So `lastSentMs` can be
+        // later than `nowMs`, and then counts as recent.
         const goesOn =
           nowMs - lastSentMs <= GOSSIP_TO_DEAD_MS && lastSentMs > (left.get(address) ?? Number.POSITIVE_INFINITY);
         if (goesOn) sent.set(address, Math.max(lastSentMs, sent.get(address) ?? 0));

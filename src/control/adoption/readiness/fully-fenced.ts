@@ -12,8 +12,8 @@ import { isForeignMember } from './ownership.ts';
 import type { Situation } from './situation.ts';
 
 /**
- * How long a fully fenced ring must be free of unlabelled frames, unless memory.window is shorter. It equals
- * memberlist's push/pull interval.
+ * Before a fully fenced ring advances to `enforce`, the fence must see no unlabelled frames for this long, or for
+ * memory.window if that is shorter. The value is memberlist's push/pull interval.
  */
 export const QUIET_MS = 30_000;
 
@@ -32,14 +32,17 @@ function isFencedPod(row: Evidence): boolean {
   );
 }
 
-/** Returns how long a step must stay safe before `auto` takes it. `settleMs` is limits.settle. */
+/**
+ * Returns how long a stage change must remain safe before a fence with `auto` applies it. `settleMs` is the setting
+ * limits.settle.
+ */
 export function autoWaitMs(situation: Situation, settleMs: number): number {
   return isFullyFenced(situation) ? Math.round(settleMs / 3) : settleMs;
 }
 
 /**
- * Returns, for each member address, since when the fence at that address has continuously reported `label` or
- * `enforce`. Addresses of other fences are omitted. `before` is the previous result.
+ * Maps each member's address to the time since which the member's fence has continuously reported the stage `label` or
+ * `enforce`. An address is omitted if its fence reports neither. `before` is the result of the previous call.
  */
 export function labellingSince(
   before: ReadonlyMap<string, number> | undefined,
@@ -54,10 +57,14 @@ export function labellingSince(
 }
 
 /**
- * Returns a member's evidence row without the unlabelled frames that no longer count. Use it only in a fully fenced
- * ring. A frame no longer counts if all of these hold: it is older than QUIET_MS, it arrived before the member's fence
- * reported `label`, and a labelled frame followed it. An unlabelled frame that arrives after that report shows that
- * some traffic bypasses the member's fence, so it counts for the whole memory.window.
+ * Returns what is known about a member, without the unlabelled frames that no longer block `enforce`. Call it only if
+ * `isFullyFenced` is true. An unlabelled frame is left out if all of these are true:
+ * - It is older than QUIET_MS.
+ * - It arrived before the member's fence reported the stage `label`.
+ * - A labelled frame followed it.
+ *
+ * If an unlabelled frame arrives after the fence has reported `label`, some traffic bypasses that fence. Such a frame
+ * counts for the whole memory.window.
  */
 export function withoutEarlierFrames(row: Evidence, situation: Situation): Evidence {
   if (row.unlabelled === undefined) return row;

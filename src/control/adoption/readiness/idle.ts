@@ -13,23 +13,23 @@ export function isWithinOneStage(a: Stage, b: Stage): boolean {
   return Math.abs(STAGE_INDEX[a] - STAGE_INDEX[b]) <= 1;
 }
 
-/** Returns the fence at the row's address, if it has reported that its gossip port is unused. */
+/** Returns the peer's fence, if that fence has reported that its app does not use the gossip port. */
 export function unusedFenceOf({ fence }: Pick<Evidence, 'fence'>): UnusedFence | undefined {
   return fence?.outcome === 'unknown' ? fence.unused : undefined;
 }
 
 /**
- * Whether the pod could start to gossip with a ring at `stage`. A starting fence always can, because it takes its stage
- * from its first peers.
+ * Whether the pod could start to gossip with a ring at `stage`. That is always possible if the pod's fence has no stage
+ * yet (`starting`), because the fence will take its stage from its first peers.
  */
 export function canJoinAt(stage: Stage, fence: UnusedFence): boolean {
   return fence.starting || isWithinOneStage(fence.stage, stage);
 }
 
 /**
- * Whether the row represents an idle pod, as seen by a fence at `stage`. Gossip may still list a dead or departed
- * member that had the pod's address earlier. The check ignores that member if the pod's fence has responded since the
- * member died or left.
+ * Whether the peer is an idle pod, meaning a pod that has never opened its gossip port. `stage` is the stage of our own
+ * fence. Gossip may still list a dead or departed member that had the pod's address earlier. That member is ignored if
+ * the pod's fence has responded since the member died or left.
  */
 export function isIdle(row: Evidence, stage: Stage): boolean {
   const unused = unusedFenceOf(row);

@@ -1,7 +1,7 @@
 /**
  * Evaluates indirect joins (gossip/indirect-joins.ts). An indirect join goes through an address that belongs to no
- * member, such as a load balancer's. An app joins only when it starts, so even an old join blocks a stage change if the
- * new stage would reject it. No I/O.
+ * member, such as a load balancer's. An app joins only when it starts, and repeats the same join after a restart. So if
+ * the next stage would reject a join, that join blocks the stage change, however old it is. No I/O.
  */
 import type { IndirectJoin } from '../../../core/gossip/indirect-joins.ts';
 import { isAliveOrSuspect } from '../../../core/gossip/members.ts';
@@ -23,9 +23,9 @@ export function isJoinObsolete(join: IndirectJoin, { admission, local, tableMs, 
   const rows = rowsOf(join, evidence);
   if (local.has(address) || (admission.hasRules && admission.admits(address)) || isOtherRing(rows)) return true;
   if (direction === 'outbound') return admission.services.some((service) => service.address === address);
-  // The member joined through an address that no member has, such as a Service's. If the member has a fence, that fence
-  // sends future joins to the ring's Services directly to a pod. They then avoid the Service's NAT, and arrive from the
-  // member's own address.
+  // The member joined through an address that belongs to no member, such as a Service's address. If the member has a
+  // fence and later joins through one of the ring's Services, that fence sends the join directly to a pod. The join
+  // then avoids the Service's NAT, and arrives from the member's own address.
   if (admission.services.length > 0 && rows.some(({ fence }) => fence?.outcome === 'fence')) return true;
   return tableMs > 0 && rows.every(({ state }) => state === 'left');
 }
@@ -41,9 +41,9 @@ export function wouldRejectJoin(join: IndirectJoin, { admission, evidence, isLab
 }
 
 /**
- * Whether a join reached another ring. `rows` are the members that the join returned. While two rings are merged, a
- * join through our own load balancer also returns foreign members. So the join reached another ring only if it returned
- * foreign members and none of ours.
+ * Whether a join reached another ring. `rows` describes the members that the join returned. If two rings have merged,
+ * even a join through this ring's load balancer returns foreign members. So the result is true only if the join
+ * returned foreign members and no member of this ring.
  */
 function isOtherRing(rows: readonly Evidence[]): boolean {
   const isOurs = (row: Evidence) => !isForeignMember(row) && (row.listed || ownershipOf(row, row).is === 'own');

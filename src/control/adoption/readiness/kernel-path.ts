@@ -1,13 +1,15 @@
 /**
- * Decides whether connections between members may bypass the fence (docs/design/kernel-path.md). No I/O.
+ * Decides whether connections between members may bypass the fence and use the kernel path
+ * (docs/design/kernel-path.md). No I/O.
  *
- * The path is closed:
- * - at `observe`, or while the ring waits to advance
- * - while the fence rewrites the cluster label, the label is changing, or another ring has the same label
- * - during a suspected merge, and for a minute after any rejection
- * - while the alive members differ from those that DNS or the API server lists, or if the allowlist has only
- *   `admit.cidrs`
- * - while the app is down, or without inspection or DSCP marks
+ * The kernel path is closed in each of these cases:
+ * - The stage is `observe`, or the ring is waiting to advance.
+ * - The fence rewrites the cluster label, the label is changing, or another ring has the same label.
+ * - A merge is suspected, or the fence has rejected traffic in the last minute.
+ * - The alive members differ from those that DNS or the API server lists.
+ * - The allowlist has only `admit.cidrs`.
+ * - The app is down.
+ * - Inspection or DSCP marks are turned off.
  */
 
 import { isAliveOrSuspect } from '../../../core/gossip/members.ts';
@@ -16,7 +18,7 @@ import { isAtForeignAddress } from './ownership.ts';
 import { isWithinWindow, type Situation } from './situation.ts';
 import { membersText } from './texts.ts';
 
-/** How long the path stays closed after the fence has rejected a frame. */
+/** How long the kernel path stays closed after the fence has rejected a frame. */
 export const CLOSED_AFTER_REJECTION_MS = 60_000;
 
 /**
@@ -25,7 +27,7 @@ export const CLOSED_AFTER_REJECTION_MS = 60_000;
  */
 export const TABLE_MAX_AGE_MS = 30_000;
 
-/** The inputs to this decision, in addition to the ring's `Situation`. */
+/** The facts that decide whether the kernel path may open, in addition to the ring's `Situation`. */
 export interface KernelPathFacts {
   readonly whenDown?: WhenDown | undefined;
   readonly dscpMarks: boolean;
@@ -33,11 +35,16 @@ export interface KernelPathFacts {
   readonly isDskit: boolean;
   readonly isAppUp: boolean;
   readonly hasSecondLabel: boolean;
-  /** Whether the fence is waiting to advance, because `auto` is on or the GossipRing's spec asks for a higher stage. */
+  /**
+   * Whether the fence is waiting to enter a higher stage. The request comes from `auto` or from the GossipRing's spec.
+   */
   readonly isAdvancing: boolean;
-  /** Whether a merge alarm or warning is active, or quarantine has a foreign instance to remove. */
+  /**
+   * Whether a merge alarm or warning is active, or quarantine still has to remove another cluster's instance from a
+   * hash ring.
+   */
   readonly hasMergeFindings: boolean;
-  /** When the fence last rejected a frame or stripped a foreign member from one, or 0 if never. */
+  /** When the fence last rejected a frame, or removed a foreign member from gossip. 0 if it has done neither. */
   readonly rejectedMs: number;
 }
 
@@ -77,8 +84,8 @@ function ringObstacle(situation: Situation, facts: KernelPathFacts): string | un
   if (facts.hasMergeFindings || aliveMembers.some(isAtForeignAddress)) return 'foreign members may be in the ring';
   if (facts.rejectedMs > 0 && nowMs - facts.rejectedMs < CLOSED_AFTER_REJECTION_MS)
     return 'the fence rejected traffic or removed foreign members from gossip in the last minute';
-  // With the path open, the fence sees only a sample of gossip and can miss joins and leaves. DNS or the pod list must
-  // therefore list every member.
+  // While the kernel path is open, the fence sees only a sample of gossip, and can miss members that join or leave. DNS
+  // or the pod list must therefore include every member.
   const unlisted = aliveMembers.filter(({ listed }) => !listed);
   if (unlisted.length > 0) return `neither DNS nor the pod list includes ${membersText(unlisted)}`;
   const taken = new Set(aliveMembers.map(({ address }) => address));

@@ -18,7 +18,7 @@ export const MARK_LOSSES = [
    * while either fence is down.
    */
   'labelled_gossip',
-  /** Another pod may reuse the member's address. While this fence is down, nothing blocks that pod's traffic. */
+  /** If another pod reuses the member's address while this fence is down, nothing blocks that pod's traffic. */
   'new_owner',
 ] as const;
 export type MarkLoss = (typeof MARK_LOSSES)[number];
@@ -26,13 +26,13 @@ export type MarkLoss = (typeof MARK_LOSSES)[number];
 export interface Marks {
   readonly arriving: readonly Evidence[];
   readonly missing: readonly Evidence[];
-  /** Empty if no marks are missing, or if the ring does not need them. */
+  /** The consequences of the missing DSCP marks. Empty if no marks are missing, or if the ring does not need them. */
   readonly losses: readonly MarkLoss[];
 }
 
 /**
- * Returns the state of the members' DSCP marks, and the losses that missing marks would cause at `stage`. Returns
- * undefined if the fence does not use marks, or knows nothing about them yet.
+ * Returns which members' DSCP marks arrive and which are missing, and what the consequences would be at `stage`.
+ * Returns undefined if the fence does not use marks, or knows nothing about them yet.
  */
 export function marksOf(situation: Situation, stage: Stage = situation.stage): Marks | undefined {
   const { marks, evidence, labelModes } = situation;
@@ -44,10 +44,10 @@ export function marksOf(situation: Situation, stage: Stage = situation.stage): M
   );
   const missing = members.filter(({ address }) => marks.unmarked.has(address));
   const needsFence = labelModes.sends === 'none' && wireLabelMode(stage, labelModes.wire) === 'own';
-  // While the fence is down, only the kernel fallback can block a foreign pod that reuses a member's address, and it
-  // needs DSCP marks for that. The kernel's help is unnecessary if the app verifies the cluster label itself and no
-  // other ring shares that label. With `whenDown: open` the kernel blocks nobody, so neither `gossip` nor `new_owner`
-  // applies.
+  // A foreign pod may reuse a member's address while the fence is down. Only the kernel fallback can then block that
+  // pod, and it needs DSCP marks to do so. Blocking is unnecessary if the app verifies the cluster label itself and no
+  // other ring shares that label. With `whenDown: open`, the kernel blocks nobody, so missing marks cause neither the
+  // `gossip` nor the `new_owner` consequence.
   const needsKernel = labelModes.takes !== 'own' || situation.isLabelShared === true;
   const applies: Record<MarkLoss, boolean> = {
     gossip: !needsFence && needsKernel && marks.whenDown === undefined,
@@ -70,9 +70,9 @@ function reachesApp({ ownMs, unlabelled, admitted }: Evidence, { stage }: Situat
 }
 
 /**
- * Returns the members with which gossip would stop during a fence outage after the step to `to`, but not before it.
- * This concerns the step at which the fences start to add a label that the apps do not support, and the members whose
- * DSCP marks do not arrive.
+ * Returns the members that advancing to stage `to` would put at risk. At some stage, the fences start to add a cluster
+ * label that the apps do not support. From then on, if a member's DSCP marks do not arrive, gossip with that member
+ * stops whenever a fence is down. The result is empty if that risk already exists at the current stage.
  */
 export function exposedByStep(to: Stage, situation: Situation): readonly Evidence[] {
   const isExposed = (marks: Marks | undefined): marks is Marks => marks?.losses.includes('labelled_gossip') === true;

@@ -12,8 +12,8 @@ import type { Evidence } from './evidence.ts';
 type Owner =
   | { readonly is: 'own'; readonly by: 'app' | 'fence' | 'label' }
   /**
-   * Proven to belong to another ring. With `by: 'pod'`, the member is a pod of another ring. Its label is then unknown,
-   * and only the gateway can identify that ring.
+   * The member is proven to belong to another ring. `by` names the proof. `by: 'pod'` means that the member is a pod of
+   * another ring. In that case the member's cluster label is unknown, and only the gateway can identify the other ring.
    */
   | { readonly is: 'foreign'; readonly by: 'label' | 'fence'; readonly label: Uint8Array }
   | { readonly is: 'foreign'; readonly by: 'pod'; readonly label?: undefined }
@@ -42,8 +42,9 @@ export type OwnershipOf = (name: string, address: string | undefined, port?: num
 type Observed = Pick<Evidence, 'fence' | 'hasRecentOwnLabel' | 'ambiguous' | 'quarantined'>;
 
 /**
- * Classifies a member. `signs` is what gossip reports about it, and `shown` is what this fence observed directly. An
- * `Evidence` row can be passed as both.
+ * Classifies a member as ours, foreign or unknown. `signs` holds what gossip reports about the member. `shown` holds
+ * what this fence observed directly. An `Evidence` object has the fields of both, so it can be passed for both
+ * parameters.
  */
 export function ownershipOf(signs: GossipSigns, shown: Observed | undefined): Ownership {
   return Object.assign(ownerOf(signs, shown), {
@@ -66,8 +67,8 @@ function ownerOf(
   if (app) return { is: 'own', by: 'app' };
   if (isOtherPod && !hasOwnFence) return { is: 'foreign', by: 'pod' };
   if (isFormer) return { is: 'former' };
-  // Another ring's fence responds at the address, but did not report this member's name. So the member may be one of
-  // ours: it may have died, and its address may have been reassigned to the other ring.
+  // A fence of another ring responds at the member's address, but that fence did not report the member's name. So the
+  // member may still be ours. It may have died, and its address may have been reassigned to the other ring.
   if (hasForeignFence(shown)) return { is: 'unknown', why: 'other_fence' };
   if (outside !== undefined) return { is: 'outside', by: outside };
   if (shown === undefined) return { is: 'unknown', why: 'unseen' };
@@ -77,8 +78,8 @@ function ownerOf(
 }
 
 /**
- * Returns a function that classifies members and dskit instances. The evidence is about members, so an instance takes
- * the evidence of the alive member that has the same address and a matching name.
+ * Returns a function that classifies members and hash ring instances. `evidence` describes only members. So to classify
+ * an instance, the function uses the alive member that has the same address and a matching name.
  */
 export function ownershipLookup(
   signsOf: (name: string, address: string | undefined) => GossipSigns,
@@ -102,9 +103,9 @@ export function hasForeignFence(shown: Pick<Evidence, 'fence'> | undefined): boo
 }
 
 /**
- * Whether the member belongs to another ring, so that cutting it off is no objection to a stage change. That needs
- * proof from its label or its fence, or quarantine must have marked it for removal. Having the name and address of
- * another ring's pod is not enough by itself.
+ * Whether the member belongs to another ring. If so, a stage change may go ahead even if it blocks the member. The
+ * member's cluster label or its fence must prove that it is foreign, or quarantine must have marked it for removal.
+ * Having the name and address of another ring's pod is not enough by itself.
  */
 export function isForeignMember(row: Evidence): boolean {
   const standing = ownershipOf(row, row);
@@ -138,8 +139,8 @@ const SENTENCES = {
 } as const;
 
 /**
- * Converts a classification for the API and the metrics. `belongs` is `foreign` only if the evidence is of a kind that
- * raises a merge alarm.
+ * Converts a classification for the API and the metrics. `belongs` is `foreign` only if the member's cluster label or
+ * its fence proves that it is foreign. Those are the kinds of proof that make Ringfence report merged rings.
  */
 export function belongingOf(standing: Ownership): Belonging {
   switch (standing.is) {

@@ -1,6 +1,6 @@
 /**
- * Identifies the members that quarantine is meant to remove. Cutting them off is what the user asked for, so they do
- * not block a step. No I/O.
+ * Identifies the members that quarantine is meant to remove. The user asked for these members to be cut off, so they do
+ * not block a stage change. No I/O.
  */
 import { type Tuple, tupleKey } from '../../../core/gossip/gossip.ts';
 import { isAliveOrSuspect, type MemberView } from '../../../core/gossip/members.ts';
@@ -16,8 +16,8 @@ export interface QuarantineSources extends Pick<EvidenceSources, 'admission'> {
 }
 
 /**
- * Sets `quarantined` on the rows of stripped members. A member is exempt if there is a sign that it is ours: it has a
- * fence of our ring, or it sends from an allowed address.
+ * Sets `quarantined` in the evidence for each member that quarantine removes from gossip. It skips a member that may be
+ * ours: one that has a fence of our ring, or that sends from an allowed address.
  */
 export function markQuarantined(evidence: readonly Evidence[], sources: QuarantineSources): readonly Evidence[] {
   const { stripped, members, records, admission } = sources;

@@ -1,7 +1,7 @@
 /**
- * Pure functions that decide from the evidence whether a stage change is safe. If evidence is missing, the step is
- * `unknown`, never safe. The file has the types and the overall verdict first, then the checks of the ring as a whole,
- * then the checks of each member.
+ * Pure functions that decide from the evidence whether a stage change is safe. If evidence is missing, the result is
+ * `unknown`, never safe. This file starts with the types and the overall verdict. The checks of the whole ring follow,
+ * and then the checks of each member.
  */
 
 import { appLabelMismatch } from '../../../core/gossip/app-label.ts';
@@ -38,8 +38,8 @@ import {
 export type Readiness = 'safe' | 'unsafe' | 'unknown';
 
 /**
- * All reasons that can block a step. Each is either evidence that the step would cut a member off, or a lack of
- * evidence.
+ * All reasons that can block a stage change. Each is either evidence that the change would cut a member off, or a lack
+ * of evidence.
  */
 export const OBJECTION_CODES = [
   /** The member is not on the allowlist, so its unlabelled frames would be rejected. */
@@ -52,15 +52,15 @@ export const OBJECTION_CODES = [
   'never_seen',
   /** The member sent unlabelled frames within memory.window. */
   'sends_unlabelled',
-  /** The member sent nothing with our label within memory.window. */
+  /** The member sent nothing with our cluster label within memory.window. */
   'not_heard',
-  /** The step would cut off the member's fence, which is at a lower stage. */
+  /** The member's fence is at a lower stage, and our stage change would cut that member off. */
   'fence_behind',
-  /** Stepping down: the member's fence is at a stage that would cut us off. */
+  /** When lowering our stage: the member's fence is at a stage that would cut us off. */
   'fence_ahead',
   /**
-   * Stepping down: the member sends our label and has no reachable fence. Its app may therefore require the label, and
-   * drop the unlabelled frames that we would send at the lower stage.
+   * When lowering our stage: the member sends our cluster label and has no reachable fence. Its app may therefore
+   * require the label, and drop the unlabelled frames that we would send at the lower stage.
    */
   'bare_labelled',
   /**
@@ -74,7 +74,10 @@ export const OBJECTION_CODES = [
   'members_unknown',
   /** Whole ring: the fence has monitored traffic for less than memory.window. */
   'window_short',
-  /** Whole ring: the peer table or the member table was full and evicted entries within memory.window. */
+  /**
+   * Whole ring: the fence's table of peer addresses or its table of members filled up, and entries were evicted within
+   * the last memory.window.
+   */
   'memory_evicted',
   /** Whole ring: gossip is encrypted, and the fence has no keys to ping with. */
   'sealed_without_keys',
@@ -83,8 +86,9 @@ export const OBJECTION_CODES = [
   /** The label on the app's own frames does not match the settings. */
   'app_label',
   /**
-   * The new stage would have rejected the member's join, or some of the member's traffic within memory.window. This
-   * code also applies if the new stage would have sent that traffic in IP fragments, which may not arrive.
+   * The new stage would have rejected the member's join, or traffic that the member exchanged within memory.window.
+   * This code is also used if the new stage would have split that traffic into IP fragments, because fragments may not
+   * arrive.
    */
   'would_reject',
 ] as const;
@@ -92,18 +96,18 @@ export type ObjectionCode = (typeof OBJECTION_CODES)[number];
 
 export interface Objection {
   readonly code: ObjectionCode;
-  /** True if there is evidence that the step cuts a member off. False if evidence is missing. */
+  /** True if there is evidence that the stage change cuts a member off. False if evidence is missing. */
   readonly cuts: boolean;
   /**
-   * The member's name. Undefined if gossip provided none, or if the objection is about the whole ring. It is untrusted
-   * input: escape it before showing it.
+   * The member's name. Undefined if gossip provided none, or if the problem concerns the whole ring. The name is
+   * untrusted input: escape it before showing it.
    */
   readonly name: string | undefined;
   readonly address: string | undefined;
   readonly port: number | undefined;
   /** One line without the member's name: "drops labelled pings (its fence is at observe)". */
   readonly text: string;
-  /** Set if the objection is expected to clear without any action: approximately how long that takes. */
+  /** Approximately how long the problem will take to clear. Set only if it is expected to clear without any action. */
   readonly waitMs?: number;
 }
 
@@ -111,22 +115,25 @@ export interface Objection {
 export interface Step {
   readonly to: Stage;
   readonly readiness: Readiness;
-  /** At most OBJECTIONS_MAX objections. Those with `cuts` come first. */
+  /**
+   * The problems that block the stage change, up to OBJECTIONS_MAX. Those that are known to cut a member off come
+   * first.
+   */
   readonly against: readonly Objection[];
-  /** The total number of objections. */
+  /** The total number of problems that block the stage change. */
   readonly againstTotal: number;
-  /** Set if every objection clears without any action: the longest of their waits. */
+  /** How long until all blocking problems have cleared. Set only if they all clear without any action. */
   readonly waitMs?: number;
   /**
-   * Remarks that do not block the step: a missing allowlist, a partly labelled ring, foreign members that the step cuts
-   * off.
+   * Remarks that do not block the stage change. For example, there is no allowlist, only some members send the cluster
+   * label, or the change will cut off foreign members.
    */
   readonly notes: readonly string[];
   /** The members from which no DSCP marks arrive. Set only if `notes` includes the note about them (`unmarkedNote`). */
   readonly unmarked?: readonly Evidence[];
 }
 
-/** The maximum number of objections that are kept for one step. The rest are only counted. */
+/** The maximum number of blocking problems that are kept for one stage change. The rest are only counted. */
 export const OBJECTIONS_MAX = 200;
 
 /** How many foreign members, and how many dead members, the notes list individually. The rest are only counted. */
@@ -139,8 +146,8 @@ export const NO_RULES_NOTE =
   'No allowlist (admit) is configured, so every unlabelled peer counts as a member, and foreign members can join until the ring reaches enforce.';
 
 /**
- * Evaluates whether the fence can go from its current stage to `to`. A change across several stages must meet the
- * conditions of each.
+ * Evaluates whether the fence can go from its current stage to `to`. If the change spans several stages, it must meet
+ * the conditions of every one of those stages.
  */
 export function readiness(to: Stage, situation: Situation): Step {
   const { stage, evidence, followedStages } = situation;
@@ -177,8 +184,8 @@ export function readiness(to: Stage, situation: Situation): Step {
 }
 
 /**
- * Evaluates a step for a fence whose app does not gossip. Such a step cannot cut off any member, so the fence only has
- * to stay within one stage of the ring's other fences (`ringStages`).
+ * Evaluates a stage change for a fence whose app does not gossip. Such a change cannot cut off any member, so the fence
+ * only has to stay within one stage of the ring's other fences (`ringStages`).
  */
 function stepOfUnusedFence(to: Stage, ringStages: readonly Stage[]): Step {
   const far = ringStages.find((stage) => !isWithinOneStage(stage, to));
@@ -198,8 +205,8 @@ function stepOfUnusedFence(to: Stage, ringStages: readonly Stage[]): Step {
 }
 
 /**
- * Returns the objections for idle pods, which are listed as members but do not gossip. Such a pod may start to gossip
- * at any time, so the ring must not get two stages ahead of the pod's fence.
+ * Checks whether any idle pod blocks the stage change. An idle pod is listed as a member but does not gossip. It may
+ * start to gossip at any time, so the ring must not get two stages ahead of that pod's fence.
  */
 function idleObjections(to: Stage, { idle = [] }: Situation): Objection[] {
   return idle.flatMap((row) => {
@@ -221,16 +228,16 @@ export function longestWait(all: readonly { readonly waitMs?: number | undefined
 }
 
 /**
- * Marks an objection as expected to clear at `endMs`. If that time has already passed, the objection is returned
- * without a wait time.
+ * Records that a blocking problem is expected to clear at `endMs`. If that time has already passed, no wait time is
+ * set.
  */
 function endingAt(endMs: number, objection: Objection, { nowMs }: Situation): Objection {
   return endMs >= nowMs ? { ...objection, waitMs: endMs - nowMs } : objection;
 }
 
 /**
- * Marks an objection as expected to clear with the member's next response. The fence queries the members in rounds, so
- * that takes up to two rounds: the current round has to finish, and the next round has to reach the member.
+ * Records that a blocking problem is expected to clear when the member next responds. The fence queries the members in
+ * rounds, so that takes up to two rounds: the current round has to finish, and the next round has to reach the member.
  */
 function endingWithAnswer(objection: Objection, { roundMs }: Situation): Objection {
   return { ...objection, waitMs: 2 * roundMs };
@@ -241,7 +248,7 @@ function verdictOf(against: readonly Objection[]): Readiness {
   return against.some(({ cuts }) => cuts) ? 'unsafe' : 'unknown';
 }
 
-/** Removes duplicates, because two stages can raise the same objection about a member. */
+/** Removes duplicates, because the checks for two stages can report the same problem with a member. */
 function distinct(rows: readonly Objection[]): Objection[] {
   return [
     ...new Map(
@@ -263,7 +270,7 @@ function missingEvidence(code: ObjectionCode, text: string): Objection {
 const CONFIGURED_MODES_TEXT =
   'the app sets the cluster label itself, but the configuration has app.takes: none or wire: none. Remove that setting';
 
-/** Returns the objections to `steps` (all upward) that concern the whole ring, not a single member. */
+/** Returns the ring-wide problems that block advancing through the stages in `steps`. */
 function ringObjections(steps: readonly Stage[], situation: Situation): Objection[] {
   const { nowMs, windowMs, watchedSinceMs } = situation;
   const rows = memberTableObjections(situation);
@@ -299,8 +306,8 @@ function ringObjections(steps: readonly Stage[], situation: Situation): Objectio
 }
 
 /**
- * Returns the objections for members' traffic that would be rejected. If one stage would reject a frame, every higher
- * stage would too.
+ * Returns the problems caused by member traffic that stage `to` would reject. If one stage would reject a frame, every
+ * higher stage would too.
  */
 function trafficObjections(to: Stage, situation: Situation): Objection[] {
   return situation.rejected.flatMap((traffic): Objection[] => {
@@ -315,8 +322,8 @@ function trafficObjections(to: Stage, situation: Situation): Objection[] {
 }
 
 /**
- * Returns the objections for indirect joins (joins through an address that no member has). It skips a join if the
- * join's frames are still within memory.window, because `trafficObjections` already reports those frames.
+ * Returns the problems caused by joins through an address that belongs to no member. A join is skipped if its frames
+ * were seen within memory.window, because `trafficObjections` already reports those frames.
  */
 function joinObjections({ joins = [], rejected }: Situation): Objection[] {
   return joins
@@ -368,8 +375,8 @@ function missingTable(situation: Situation): Objection {
 }
 
 /**
- * Returns the ring-wide objections to a step down. Unknown members matter only if our unlabelled frames might reach a
- * member that does not accept them.
+ * Returns the ring-wide problems that block a change to a lower stage. An incomplete member list matters only if our
+ * unlabelled frames might reach a member that does not accept them.
  */
 function stepDownRingObjections(to: Stage, situation: Situation): Objection[] {
   if (to === 'observe' && situation.labelModes.appLabel !== undefined) {
@@ -436,8 +443,8 @@ function upNotes(
 }
 
 /**
- * Returns the note that no DSCP marks arrive from `members`, or an empty list if there are no such members. The note
- * belongs to the step at which the fences start to send a label that their apps do not support.
+ * Returns a note that says that no DSCP marks arrive from `members`, or an empty list if `members` is empty. The note
+ * is shown for the stage change that makes the fences send a cluster label that their apps do not support.
  */
 export function unmarkedNote(members: readonly Evidence[]): string[] {
   if (members.length === 0) return [];
@@ -456,7 +463,7 @@ function truncateNotes(lines: readonly string[]): string[] {
 const UPPER_STAGES = ['accept', 'label', 'enforce'] as const satisfies readonly Stage[];
 type UpperStage = (typeof UPPER_STAGES)[number];
 
-/** Returns each member's objection to entering `to` from the stage below it. */
+/** Checks each member, and returns the problems that block advancing to `to` from the stage below it. */
 function stepUpObjections(to: UpperStage, rows: readonly Evidence[], situation: Situation): Objection[] {
   const find = UP[to];
   const judged = isFullyFenced(situation) ? rows.map((row) => withoutEarlierFrames(row, situation)) : rows;
@@ -467,8 +474,8 @@ function stepUpObjections(to: UpperStage, rows: readonly Evidence[], situation: 
 }
 
 /**
- * Returns an objection if the stage that the member's fence reported is outdated, which means that our own stage has
- * changed since the report. An outdated report still blocks a step up, but only as missing evidence.
+ * Checks whether the stage that the member's fence reported is outdated. It is outdated if our own stage has changed
+ * since that report. An outdated report still stops our fence from advancing, but counts only as missing evidence.
  */
 function outdatedFence(row: Evidence, situation: Situation): Objection | undefined {
   const { fence } = row;
@@ -476,7 +483,7 @@ function outdatedFence(row: Evidence, situation: Situation): Objection | undefin
   return endingWithAnswer(objectionTo(row, 'fence_unknown', false, outdatedText(fence)), situation);
 }
 
-/** Returns each member's objection to stepping down to `to`. */
+/** Checks each member, and returns the problems that block lowering the stage to `to`. */
 function stepDownObjections(to: Stage, rows: readonly Evidence[], situation: Situation): Objection[] {
   return rows.filter(isMember).flatMap((row) => checkStepDown(to, row, situation) ?? []);
 }
@@ -518,8 +525,8 @@ function checkAllowlisted(row: Evidence, situation: Situation): Objection | unde
   if (row.admitted || !isMember(row)) return undefined;
   const text =
     "is not on the allowlist: the local fence would reject the member's unlabelled gossip and send the member nothing. This does not apply if the member's own fence confirms that it belongs to this ring";
-  // The fence keeps allowing a member for memory.window after the member last sent our label. The step does not cut off
-  // such a member at once.
+  // The fence keeps allowing a member for memory.window after the member last sent our cluster label. So the stage
+  // change does not cut off such a member at once.
   return objectionTo(row, 'not_admitted', !isWithinWindow(row.ownMs, situation), text);
 }
 
@@ -576,8 +583,8 @@ export function isKnownToDropLabel({ fence }: Evidence, { labelModes }: Pick<Sit
 }
 
 /**
- * A fence at `observe` does not add or strip labels. If its member responds to labelled pings anyway, the app itself
- * supports the label. The step is still blocked, because fences may be at most one stage apart.
+ * A fence at `observe` does not add or strip cluster labels. If its member responds to labelled pings anyway, the app
+ * itself supports the label. Our stage change is still blocked, because fences may be at most one stage apart.
  */
 function checkFenceNotAtObserve(row: Evidence, { nowMs }: Situation): Objection | undefined {
   const { fence } = row;
@@ -586,7 +593,7 @@ function checkFenceNotAtObserve(row: Evidence, { nowMs }: Situation): Objection 
   return objectionTo(row, 'fence_behind', false, withAge(text, fence, nowMs));
 }
 
-/** Returns the objection for a member that is expected, but that gossip does not show as alive. */
+/** Describes why a member blocks the stage change when that member is expected but gossip does not show it as alive. */
 function absentMemberObjection(row: Evidence, situation: Situation): Objection {
   const { listed } = listingWords(situation);
   const unused = unusedFenceOf(row);
@@ -669,15 +676,15 @@ function noLabelSeenObjection(row: Evidence, situation: Situation): Objection {
     );
   }
   const objection = objectionTo(row, 'not_heard', false, `${text}${fenceSuffix(row, nowMs)}`);
-  // If the member's fence has just begun to add the label, a labelled frame should arrive by the next push/pull, so the
-  // objection is expected to clear by then.
+  // If the member's fence has just begun to add the cluster label, a labelled frame should arrive by the next
+  // push/pull. The problem is expected to clear by then.
   const labellingSinceMs = situation.labellingSinceMs?.get(row.address);
   return labellingSinceMs === undefined ? objection : endingAt(labellingSinceMs + PUSH_PULL_MS, objection, situation);
 }
 
 /**
- * Returns an objection if the member's fence is starting or cannot be queried, or if the responding fence cannot be
- * verified as this member's.
+ * Returns a blocking problem if the member's fence is starting or cannot be queried. It also does so if a fence
+ * responds, but we cannot verify that it belongs to this member.
  */
 function checkFenceVerified(row: Evidence): Objection | undefined {
   const { fence, admitted } = row;
@@ -703,23 +710,23 @@ function checkStepDown(to: Stage, row: Evidence, situation: Situation): Objectio
     const text = `its fence is at ${fence.stage}, more than one stage above ${to}`;
     return objectionTo(row, 'fence_ahead', cuts, withAge(text, fence, nowMs));
   }
-  // The stage of the member's fence is unknown. That does not matter if the local fence still sends the label after the
-  // step, because fences at every stage then accept its frames as before. This holds if the step ends at `label`, or if
-  // the ring's gossip carries the label at every stage (`wire: own`).
+  // The stage of the member's fence is unknown. That does not matter if the local fence still sends the cluster label
+  // at its new stage, because fences at every stage then accept its frames as before. The local fence still sends the
+  // label if the new stage is `label`, or if the ring's gossip carries the label at every stage (`wire: own`).
   if (to === 'label' || labelModes.wire === 'own') return undefined;
   return fence?.outcome === 'none' ? checkUnfencedStepDown(row, situation) : checkFenceVerified(row);
 }
 
 /**
- * Evaluates a step down for a member when no fence responds at the member's address. Either the member has no fence, or
- * the fence's admin API is unreachable.
+ * Checks whether a member blocks lowering our stage, when no fence responds at the member's address. Either the member
+ * has no fence, or the fence's admin API is unreachable.
  */
 function checkUnfencedStepDown(row: Evidence, situation: Situation): Objection | undefined {
   const { stage, labelModes, windowMs } = situation;
   if (row.fenced)
     return objectionTo(row, 'fence_unknown', false, 'cannot verify its fence: its admin API cannot be reached');
-  // In this case the step, from `accept` to `observe`, does not affect the member. The local fence adds no label at
-  // either stage, and the local app accepts both labelled and unlabelled frames without the fence's help.
+  // In this case, going from `accept` to `observe` does not affect the member. The local fence adds no cluster label at
+  // either stage. The local app accepts both labelled and unlabelled frames without the fence's help.
   if (stage === 'accept' && labelModes.takes === 'any') return undefined;
   if (isWithinWindow(row.ownMs, situation)) {
     const text =
@@ -752,8 +759,8 @@ export interface Removable {
 }
 
 /**
- * Evaluates removing the fence like a step to `enforce`. Without the fence, the app sends its own frames unchanged and
- * receives all frames unfiltered.
+ * Evaluates whether the fence can be removed, with the same checks as for a change to `enforce`. Without the fence, the
+ * app sends its own frames unchanged and receives all frames unfiltered.
  */
 export function removable(situation: Situation): Removable {
   const { stage, labelModes } = situation;
@@ -764,9 +771,9 @@ export function removable(situation: Situation): Removable {
     return no('another ring may use the same cluster label, and only the fences keep the two apart');
   if (labelModes.takes === 'none') return no('the app does not accept the cluster label itself (app.takes)');
   if (stage !== 'enforce' && labelModes.wire !== 'own') return no(`the fence is at ${stage}, and not at enforce yet`);
-  // Without a fence, the app sends our label and accepts only our label. That is safe under the same conditions as a
-  // step from `accept` to `enforce`, so evaluate that step. The other members' fences may be removed too, so the
-  // shorter wait for a fully fenced ring is turned off (`admitsOnlyPods: false`).
+  // Without a fence, the app sends our cluster label and accepts only that label. This is safe under the same
+  // conditions as a change from `accept` to `enforce`, so evaluate that change. The checks normally wait less if every
+  // member has a fence. The other fences may be removed too, so `admitsOnlyPods: false` turns that shortcut off.
   const bare = { ...situation, stage: 'accept', rejected: [], joins: [], admitsOnlyPods: false } as const;
   const { against, againstTotal } = readiness('enforce', bare);
   const [first] = against;
@@ -780,7 +787,7 @@ export function removable(situation: Situation): Removable {
   };
 }
 
-/** Formats the objection as one escaped line: "tempo-ingester-3 10.0.3.7: drops labelled pings". */
+/** Formats a blocking problem as one escaped line: "tempo-ingester-3 10.0.3.7: drops labelled pings". */
 export function objectionText({ name, address, text }: Objection): string {
   return address === undefined ? text : `${whoText({ name, address })}: ${text}`;
 }

@@ -1,14 +1,16 @@
 /**
- * Finds recent traffic of members that `accept` and higher stages would have rejected. Such traffic blocks those
- * stages, whatever the reason for the rejection. A datagram that the label would push over the MTU counts as rejected
- * by `label`, until its fragments are known to arrive. No I/O.
+ * Finds recent traffic of members that the fence would have rejected at `accept` or higher. Such traffic blocks a
+ * change to those stages, unless REMEDIES lists no fix for the reason of the rejection. No I/O.
  *
- * RejectionMemory stores what the data path reports. `rejectedTraffic` selects the entries that belong to a member and
- * that the current rules would still reject.
+ * The cluster label can make a datagram larger than the MTU. Such a datagram counts as rejected at the stage `label`,
+ * until its fragments are known to arrive. A datagram that is fragmented even without the label blocks nothing. The
+ * fence cannot predict fragmentation in these cases:
+ * - The app has not sent a full-size datagram recently.
+ * - A link further along the path has a lower MTU that the kernel has not learned.
+ * - The fence runs in listen mode.
  *
- * The fence cannot predict fragmentation if the app has sent no full-size datagram recently, if a later link has a
- * lower MTU that the kernel has not learned, or in listen mode. A datagram that is fragmented even without the label
- * blocks nothing.
+ * RejectionMemory stores the rejections that the forwarding code reports. `rejectedTraffic` selects those that belong
+ * to a member and that the current rules would still cause.
  */
 
 import { BoundedTable } from '../../../core/gossip/bounded.ts';
@@ -79,16 +81,16 @@ export const REMEDIES: Readonly<Record<Reason, string | undefined>> = {
   shield_empty_plaintext: NO_SHIELD,
   shield_bad_incarnation: NO_SHIELD,
   shield_disguised: NO_SHIELD,
-  // The label shows that the frame belongs to another ring. A wrong label on our own app's frames has a separate
-  // objection.
+  // The label shows that the frame belongs to another ring. If our own app sends a wrong label, a separate check blocks
+  // the stage change.
   label_foreign: undefined,
-  // Only `enforce` rejects unlabelled frames. The peer table records those frames, and they already raise a separate
-  // objection to `enforce`.
+  // Only `enforce` rejects unlabelled frames. The peer table records those frames, and a separate check already blocks
+  // `enforce` because of them.
   label_missing: undefined,
-  // The member is no longer at the address.
+  // The member has left this address, so the rejection does not harm it.
   peer_changed: undefined,
-  // An indirect ping names a third address as its target. This rejection is about that address, not about the sender.
-  // If a member has that address, the member gets a separate objection.
+  // An indirect ping asks its receiver to ping a third address. This rejection is about that address, not about the
+  // sender. If a member has that address, a separate check blocks the stage change for that member.
   shield_reflection: undefined,
   // The sender disconnected or stalled, as a member does when it is killed. The app would not have received the frame
   // either.
@@ -120,7 +122,9 @@ export interface RejectedFrames extends Pick<RejectedFrameReport, 'direction' | 
   readonly address: string;
   readonly count: number;
   readonly lastMs: number;
-  /** The limit that the last of these frames exceeded (`limitOf`). */
+  /**
+   * The value of the size limit that the most recent frame exceeded, or 0 if `limitOf` knows no limit for the reason.
+   */
   readonly limit: number;
   /** For `label_over_mtu`: the sizes of the largest datagram. */
   readonly sizes?: DatagramSizes;
@@ -165,8 +169,8 @@ export class RejectionMemory {
   }
 
   /**
-   * Deletes the rows that are older than `sinceMs` and returns the rest. It also protects from eviction the rows of
-   * peers that have turned out to be members.
+   * Deletes the rows that are older than `sinceMs`, and returns the rest. If a row's peer has turned out to be a
+   * member, this method also protects the row from eviction.
    */
   since(sinceMs: number, isMember: (address: string) => boolean): RejectedFrames[] {
     this.#table.prune(({ lastMs }) => lastMs < sinceMs);
@@ -193,7 +197,7 @@ export interface TrafficSources {
   readonly windowMs: number;
   readonly rejected: readonly RejectedFrames[];
   readonly evidence: readonly Evidence[];
-  /** All members that gossip lists, including dead ones. */
+  /** All members that the fence knows from gossip, including dead ones. */
   readonly members: readonly Pick<MemberView, 'name' | 'address' | 'addressSinceMs'>[];
   readonly records: readonly Pick<PeerFacts, 'address' | 'lastOwnMs'>[];
   readonly admission: Admission;
@@ -202,14 +206,15 @@ export interface TrafficSources {
 }
 
 /**
- * A member's join reaches the fence before gossip lists that member. This is the longest expected gap between the two,
- * so frames from up to this long before the member appeared still count as its own. It equals memberlist's TCPTimeout.
+ * When a member joins, its first frames reach the fence before the member appears in gossip. Frames that arrived up to
+ * this long before it appeared are still attributed to the member. This is the longest expected delay, and equals
+ * memberlist's TCPTimeout.
  */
 const JOIN_MS = 10_000;
 
 /**
- * How long a `peer_foreign` rejection blocks a step. These rejections mean that another ring uses a member's address.
- * They recur with every push/pull until the other ring stops using the address.
+ * How long a `peer_foreign` rejection blocks a stage change. Such a rejection means that another ring uses a member's
+ * address. It recurs with every push/pull until the other ring stops using the address.
  */
 export const SHARED_ADDRESS_MS = 60_000;
 
@@ -227,8 +232,8 @@ export function rejectedTraffic(sources: TrafficSources): RejectedTraffic[] {
 }
 
 /**
- * Evaluates the frames again under the current rules. That way the objection clears once a configuration reload has
- * fixed the setting. `ownMs` is when the frames' peer address last sent our label.
+ * Whether the current rules would still reject the frames. Once a configuration reload has fixed the setting, the
+ * frames must stop blocking the stage change. `ownMs` is when the peer's address last sent our cluster label.
  */
 function isRejectedAgain(frames: RejectedFrames, ownMs: number, { admission, policy, nowMs }: TrafficSources): boolean {
   const { address, direction, labelState, reason, lastMs } = frames;
@@ -237,12 +242,13 @@ function isRejectedAgain(frames: RejectedFrames, ownMs: number, { admission, pol
   const state: FrameState =
     MALFORMED_REASONS.find((malformed) => malformed === reason) ??
     (labelState === 'opaque' ? 'opaque' : labelState === 'own' || labelsNow ? 'own' : 'none');
-  // The shield (the exploit filter) only sees frames that passed the label and peer checks, so those checks need not be
-  // repeated for its rejections. `hold_limit` counts as one of them, because it limits the streams that are buffered
-  // for the shield.
+  // The shield (the exploit filter) sees only frames that have passed the label and peer checks. So for a frame that
+  // the shield rejected, those checks need not be repeated. The same applies to `hold_limit`, which limits the streams
+  // that are buffered for the shield.
   if (reason === 'hold_limit' || SHIELD_REASONS.some((one) => one === reason)) {
-    // The rejection still counts if the shield is on and its limit has not been raised. Any increase clears it: if the
-    // new limit is still too low, the next push/pull records a new rejection.
+    // The frames would still be rejected if the shield is on and the limit that they exceeded has not been raised.
+    // Assume that any increase is enough. If the new limit is still too low, the next push/pull records a new
+    // rejection.
     return policy.shield && limitOf(reason, policy.shieldLimits) <= frames.limit;
   }
   // The app dialled this address, and the gateway has since learned that it belongs to one of the ring's Services.
@@ -258,9 +264,9 @@ function isRejectedAgain(frames: RejectedFrames, ownMs: number, { admission, pol
 }
 
 /**
- * Returns a function that finds which alive member of ours the rejected frames belong to. A member can send from an
- * address that it does not advertise. So the function first looks for a member that has named itself in frames from
- * that address, and then for the member that advertises the address.
+ * Returns a function that attributes rejected frames to an alive member of our ring. A member can send from an address
+ * that it does not advertise. So the function first checks whether frames from the address identified their sender by
+ * name. If not, it looks for the member that advertises the address.
  */
 function createOwnerLookup(sources: TrafficSources): (frames: RejectedFrames) => RejectedTraffic['member'] | undefined {
   const { evidence, members, nowMs, windowMs } = sources;
@@ -279,12 +285,12 @@ function createOwnerLookup(sources: TrafficSources): (frames: RejectedFrames) =>
     if (named !== undefined && named.address === second?.member?.address) return named;
     const resident = byAddress.get(address);
     if (resident !== undefined) {
-      // `peer_not_admitted` is skipped, because readiness.ts already objects to a member that is not on the allowlist.
+      // Skip `peer_not_admitted`. If a member is not on the allowlist, readiness.ts already blocks the stage change.
       const isOwn = reason !== 'peer_not_admitted' && lastMs >= (sinceMs.get(resident.name) ?? 0) - JOIN_MS;
       return isOwn ? resident : undefined;
     }
-    // This address sent a member table that does not identify its sender. While the ring is merged with another, a
-    // foreign member could have sent that table. So the sender counts as one of our members only if the ring is not
+    // This address sent a member list that does not identify its sender. While the ring is merged with another, a
+    // foreign member could have sent that list. So the sender counts as one of our members only if the ring is not
     // merged.
     const isUnnamed = second !== undefined && second.member === undefined && !advertised.has(address) && !isMerged;
     return isUnnamed ? { name: undefined, address, port: undefined } : undefined;
@@ -292,8 +298,8 @@ function createOwnerLookup(sources: TrafficSources): (frames: RejectedFrames) =>
 }
 
 /**
- * The fence sends a padded ping to test whether IP fragments reach a member. Returns the size of that ping for each
- * member address: the largest unfragmented datagram plus the label.
+ * To test whether IP fragments reach a member, the fence pads a ping until it needs fragmenting. Returns the size of
+ * that ping for each member's address. The size is the largest datagram that fits the MTU, plus the cluster label.
  */
 export function paddedPingBytes(rejected: readonly RejectedTraffic[]): ReadonlyMap<string, number> {
   return new Map(
@@ -304,8 +310,8 @@ export function paddedPingBytes(rejected: readonly RejectedTraffic[]): ReadonlyM
 }
 
 /**
- * Whether the traffic would be lost at stage `to`. For fragments, the result is `unknown` until a padded ping has been
- * tried.
+ * Whether the traffic would be lost at stage `to`. If the cluster label would cause fragmentation, the result is
+ * `unknown` until the fence has tested the member with a ping that is large enough to be fragmented.
  */
 export function lossAt(to: Stage, { member, frames }: RejectedTraffic): 'lost' | 'unknown' | 'none' {
   if (frames.reason !== 'label_over_mtu') return 'lost';

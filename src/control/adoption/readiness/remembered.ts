@@ -31,8 +31,8 @@ export interface RememberSources {
   readonly before: ReadonlyMap<string, RememberedAddress>;
   readonly evidence: readonly Pick<Evidence, 'address' | 'name' | 'port' | 'state' | 'admitted' | 'foreignLabel'>[];
   /**
-   * Whether data received since startup shows that the address is allowed. Being allowed by a stored entry does not
-   * count: the entry would then keep renewing itself and never expire.
+   * Whether data received since startup shows that the address is allowed. It is not enough that the fence remembers
+   * the address from before. Otherwise a remembered address would keep renewing itself and never expire.
    */
   isCertain(address: string): boolean;
   isShared(address: string): boolean;

@@ -26,11 +26,11 @@ export interface Situation {
   /** How long one round of queries to the members takes. */
   readonly roundMs: number;
   readonly evidence: readonly Evidence[];
-  /** The listed pods that do not gossip (idle.ts). They are not part of `evidence`. */
+  /** The pods that are listed as members but do not gossip (idle.ts). They are not part of `evidence`. */
   readonly idle?: readonly Evidence[];
   /**
-   * Set only if the local app does not use its gossip port. The local fence then follows the ring: these are the stages
-   * of the ring's fences whose apps do gossip.
+   * The stages of the ring's other fences whose apps gossip. Set only if the local app does not use its gossip port, in
+   * which case the local fence follows those stages.
    */
   readonly followedStages?: readonly Stage[] | undefined;
   readonly rejected: readonly RejectedTraffic[];
@@ -47,7 +47,10 @@ export interface Situation {
    * arrive.
    */
   readonly isSingleMember: boolean;
-  /** When the peer table was last full and evicted an entry. `membersEvictedMs` is the same for the member table. */
+  /**
+   * When the peer table last evicted an entry because it was full. `membersEvictedMs` records the same event for the
+   * member table.
+   */
   readonly peersEvictedMs: number;
   readonly membersEvictedMs: number;
   /** Whether gossip is encrypted and the fence has no keys. */
@@ -59,7 +62,7 @@ export interface Situation {
    * counters.
    */
   readonly tlsWithoutCertificates?: (() => boolean) | undefined;
-  /** The kinds of sources that list the members. The default is DNS. */
+  /** Whether the fence gets the members' addresses from DNS, from a list of pods, or from both. The default is DNS. */
   readonly listing?: Listing;
   /**
    * Whether all of these hold: the allowlist contains only the ring's pods, the list of those pods is current, and
@@ -67,8 +70,8 @@ export interface Situation {
    */
   readonly admitsOnlyPods?: boolean;
   /**
-   * For each member address, since when the fence at that address has continuously reported `label` or `enforce`
-   * (fully-fenced.ts).
+   * Maps a member's address to a time. The member's fence has reported the stage `label` or `enforce` ever since that
+   * time (fully-fenced.ts).
    */
   readonly labellingSinceMs?: ReadonlyMap<string, number>;
   /** The sources of the member list, such as DNS names, that have never responded. Their names are escaped. */
@@ -81,8 +84,8 @@ export interface Situation {
 }
 
 /**
- * Returns how long the response to a labelled ping stays valid. It spans a few rounds, so that one lost ping changes
- * nothing.
+ * Returns how long the response to a labelled ping stays valid. This time covers several probe intervals, so that one
+ * lost ping changes nothing.
  */
 export function answerLifeMs(probeIntervalMs: number): number {
   return Math.max(3 * probeIntervalMs, 30_000);
@@ -127,10 +130,10 @@ export function whyUnreadable({
     : undefined;
 }
 
-/** The kernel's observations of DSCP marks. */
+/** What the kernel reports about the DSCP marks on the members' traffic. */
 export interface MarksReport {
   /** The value of the setting `transparent.whenDown`. */
   readonly whenDown: WhenDown | undefined;
-  /** The addresses from which no marks have arrived. */
+  /** The addresses from which no traffic with DSCP marks has arrived. */
   readonly unmarked: ReadonlySet<string>;
 }

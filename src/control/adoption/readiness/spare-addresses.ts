@@ -12,19 +12,21 @@ interface ListedRing {
   readonly hosts: readonly (readonly string[])[];
   readonly members: readonly Pick<MemberView, 'address' | 'state' | 'outside'>[];
   readonly local: { has(address: string): boolean };
-  /** The previous result. */
+  /** The addresses that the previous call to `spareAddresses` returned. */
   readonly before: ReadonlySet<string>;
 }
 
 const isV6 = (address: string) => address.includes(':');
 
 /**
- * Returns the spare addresses: those that dual-stack members are listed with, but do not gossip at. The API server says
- * which addresses belong to one pod. DNS does not say which A and AAAA records belong together, so for DNS this is
- * inferred. If all members gossip in one address family, the addresses of the other family count as spare under two
- * conditions. First, DNS lists our own host in both families. Second, the unused family has no more addresses than the
- * used one. If it has more, one of them may belong to a single-stack member, so only the addresses that were already
- * spare stay spare.
+ * A dual-stack member has two addresses, but gossips at only one. This function returns the unused (spare) addresses.
+ *
+ * The API server says which addresses belong to one pod. DNS does not say which A and AAAA records belong together, so
+ * the fence has to infer which DNS addresses are spare. For example, if all members gossip over IPv4, the IPv6
+ * addresses count as spare under two conditions:
+ * - DNS lists our own host in both families.
+ * - There are no more IPv6 addresses than IPv4 addresses. If there are more, one of them may belong to a single-stack
+ *   member, so only the addresses that were already spare stay spare.
  */
 export function spareAddresses({ listed, hosts, members, local, before }: ListedRing): ReadonlySet<string> {
   if (listed.every(isV6) || !listed.some(isV6)) return new Set();

@@ -24,7 +24,9 @@ export function trafficText(count: number, figure: (count: number) => string = S
   return `${figure(count)} ${count === 1 ? 'packet or connection' : 'packets or connections'}`;
 }
 
-/** "tempo-ingester-3 10.0.3.7", or the address alone. Escaped. */
+/**
+ * Formats a member as "tempo-ingester-3 10.0.3.7", or as just the address if the name is unknown. The name is escaped.
+ */
 export function whoText({ name, address }: Pick<Evidence, 'name' | 'address'>): string {
   return name === undefined ? address : `${escapeText(name)} ${address}`;
 }
@@ -32,7 +34,7 @@ export function whoText({ name, address }: Pick<Evidence, 'name' | 'address'>): 
 /** The maximum number of members that one sentence lists. */
 const LISTED_MAX = 3;
 
-/** "a 10.0.0.1, b 10.0.0.2, c 10.0.0.3 and 4 more". Escaped. */
+/** Formats members as "a 10.0.0.1, b 10.0.0.2, c 10.0.0.3 and 4 more". The names are escaped. */
 export function membersText(members: readonly Evidence[]): string {
   const more = members.length - LISTED_MAX;
   const parts = [...members.slice(0, LISTED_MAX).map(whoText), ...(more > 0 ? [`${more} more`] : [])];

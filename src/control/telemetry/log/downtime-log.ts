@@ -11,9 +11,9 @@ import type { Log } from './log.ts';
  */
 export const GATHER_MS = { quiet: 2_000, max: 30_000 } as const;
 /**
- * Downtime of at least this length is logged as a warning. It equals REPORT_EVERY_MS in lease.ts, the interval at which
- * a fence reports ongoing downtime while it keeps failing to renew its lease in the kernel (the sign that it is
- * running).
+ * Downtime of at least this length is logged as a warning. A fence shows that it is running by renewing a lease in the
+ * kernel. While the renewals keep failing, the fence reports downtime every REPORT_EVERY_MS (lease.ts). This value
+ * equals that interval.
  */
 export const WARN_FROM_MS = 10_000;
 

@@ -42,7 +42,7 @@ export interface LogOptions extends LogSettings {
   readonly clock: Clock;
   /** Returns a fence's own cluster label, for use in the log lines about that fence's rejections. */
   ownLabel(fence: string): Uint8Array | undefined;
-  /** Returns how a fence's rejection lines describe the peer. Defaults to dnsText. */
+  /** Returns the function that describes a peer when one of this fence's rejections is logged. Defaults to dnsText. */
   readonly peerText?: (fence: string) => PeerText;
   /** The Kubernetes node of a gateway. */
   readonly nodeName?: string;
@@ -149,8 +149,8 @@ function writeSample(logger: Logger, line: SampleLine, ownLabel: Uint8Array | un
 }
 
 /**
- * The maximum number of distinct faults per interval. The limit is not reached in practice, because there are few
- * fences, codes and subjects.
+ * The maximum number of distinct faults per interval. Faults are distinct if they differ in fence, code or `about`.
+ * Each of those has few values, so the limit is not reached in practice.
  */
 const FAULT_KEYS_MAX = 10_000;
 
@@ -189,20 +189,21 @@ function createFaultLog(logger: Pick<Logger, 'warn'>): FaultLog {
 export const SAMPLED_KEYS_MAX = 4_096;
 
 /**
- * The limit on rejection lines per interval. It applies separately to the lines for a peer's first rejection and to the
- * summaries of repeats. Rejections beyond it are aggregated by fence and reason.
+ * A peer's first rejection gets its own log line, and its later rejections get summary lines. This is the maximum
+ * number of lines of each kind per interval. Further rejections are aggregated by fence and reason.
  */
 export const SAMPLED_LINES_MAX = 100;
 
 /**
- * Each fence may log at least this many first rejections of a peer, and this many summaries of repeats, per interval.
- * This holds even if other fences have used up SAMPLED_LINES_MAX.
+ * The number of rejection lines that each fence may log per interval, even if other fences have used up
+ * SAMPLED_LINES_MAX. Like that limit, it applies separately to first rejections and to summaries.
  */
 const FENCE_LINES_MIN = 3;
 
 /**
- * Each interval has a budget of log lines. The returned function takes one line from that budget for a fence, and
- * returns whether a line was available. With `isFull`, the fence can use only its guaranteed lines (FENCE_LINES_MIN).
+ * Creates the budget of log lines for one interval. The returned function takes one line from the budget for a fence,
+ * and returns whether a line was available. Set `isFull` if the sampler cannot track any more peers. The fence then
+ * gets only its guaranteed lines (FENCE_LINES_MIN).
  */
 function createLineBudget(): (fence: string, isFull?: boolean) => boolean {
   const used = new Map<string, number>();

@@ -17,7 +17,10 @@ import type { Log } from './log.ts';
  */
 export const FINDING_LINES_MAX = 5;
 
-/** A fence's current merge findings: alarms for confirmed merges, and warnings for suspected ones. */
+/**
+ * A fence's current findings about its ring having merged with another ring. An alarm reports a confirmed merge, and a
+ * warning reports a suspected merge.
+ */
 export interface MergeFindings {
   alarms(nowMs: number): readonly MergeAlarm[];
   warnings(nowMs: number): readonly MergeWarning[];
@@ -106,7 +109,7 @@ function takeSnapshot(ring: string, findings: MergeFindings, atMs: number): Find
 }
 
 interface Changes<Item> {
-  /** New findings that get a line each. */
+  /** The new findings that are logged individually, one per line. */
   readonly shown: readonly Item[];
   readonly more: number;
   readonly gone: number;
@@ -114,7 +117,8 @@ interface Changes<Item> {
 
 /**
  * Returns the findings that a fence has gained and lost since `before`. `others` holds the findings of the ring's other
- * fences. A finding that one of them has is ignored, because it is neither new nor gone for the ring.
+ * fences. If another fence also reports a finding, nothing has changed for the ring as a whole, so that finding is
+ * ignored.
  */
 function compare<Item>(
   now: ReadonlyMap<string, Item>,
@@ -156,7 +160,7 @@ export const PEER_LINE_EVERY_MS = 60_000;
 const REMEMBERED_MAX = 10_000;
 
 interface PeerLog {
-  /** Logs each of `peers` that is new. Logs a peer again if its problem continues. */
+  /** Logs the peers that have not been logged yet. Logs a peer again if its problem continues. */
   logChanges(peers: readonly LoggedPeer[], nowMs: number): void;
 }
 
@@ -167,7 +171,10 @@ interface LoggedPeer {
   readonly lastMs: number;
 }
 
-/** The texts for a line such as `LABEL LOST: WHO stopped sending …`, for one peer and for several. */
+/**
+ * The wording of a log line such as `LABEL LOST: ingester-1 stopped sending …`. `one` is the text for a single peer,
+ * and `many` is the text for several peers.
+ */
 interface PeerWords {
   readonly title: string;
   readonly one: string;
@@ -180,7 +187,7 @@ export const LABEL_LOST_WORDS: PeerWords = {
   many: 'stopped sending the cluster label, and now send unlabelled gossip',
 };
 
-/** For peers that are no longer listed as members. */
+/** The wording for peers that the app still sends to, although DNS or the API server no longer lists them. */
 export const STALE_DESTINATION_WORDS: Readonly<Record<Listing, PeerWords>> = {
   dns: {
     title: 'STALE DESTINATION',

@@ -38,7 +38,7 @@ export interface MergeAlarm extends Tuple {
   readonly atMs: number;
   /** The frame that first introduced the member to our own gossip. */
   readonly broughtBy: Mention;
-  /** Where the member was mentioned under its own cluster's label. */
+  /** The record of the member's appearance in the other cluster's gossip. */
   readonly foreign: ForeignSighting;
   /** When our own gossip last reported the member alive. */
   readonly lastOwnMs: number;
@@ -49,13 +49,16 @@ interface MergeOptions {
   readonly warmUpMs: number;
   readonly ownTuples: number;
   readonly alarms: number;
-  /** Whether the address sent our label both after `sinceMs` and within `memory.window`. */
+  /**
+   * Whether a frame with our cluster label has arrived from the address since `sinceMs`. Frames older than
+   * `memory.window` do not count.
+   */
   provenSince(address: string, sinceMs: number, nowMs: number): boolean;
   /** Whether the address was confirmed in a way that cannot be spoofed. */
   isConfirmed(address: string, nowMs: number): boolean;
 }
 
-/** A member that our own gossip reported alive. */
+/** A member that was reported as alive in our own ring's gossip. */
 interface OwnTuple extends Tuple {
   /** Whether the member counts as ours. False if it belongs to another cluster. */
   own: boolean;
@@ -69,15 +72,16 @@ type Alarm = { -readonly [K in keyof MergeAlarm]: MergeAlarm[K] };
 /**
  * Detects that a member in our gossip belongs to another cluster. Either of two kinds of evidence is enough.
  *
- * Order: frames with a foreign label mentioned the member before our own gossip did. The frames' timestamps count, not
- * the order in which they are read. The order proves nothing if the member's address has sent our label since. It also
- * proves nothing if the other cluster already knew our members, because the member may then be a new one of ours
- * (InformedClusters). After a start the order is unknown, so every member in our own gossip during the warm-up counts
- * as ours. This keeps a restarted fence from raising false alarms.
+ * The first kind is order: frames with a foreign cluster label mentioned the member before our own gossip did. The
+ * fence compares the frames' timestamps, not the order in which it read them. The order proves nothing if the member's
+ * address has since sent a frame with our label. It also proves nothing if the other cluster already knew our members,
+ * because the member may then be a new member of ours (InformedClusters). A fence that has just started does not know
+ * the order. To avoid false alarms, it treats every member in our own gossip as ours during the warm-up.
  *
- * Proof: the member responds to a ping for its name at an address that sends a foreign label, or its fence reports that
- * it belongs to another cluster (foreign-members.ts). A proof is valid until the address sends our label, or the
- * member's fence reports that it belongs to our ring.
+ * The second kind is direct proof, which comes in two forms (foreign-members.ts). The member may respond to a ping for
+ * its name, at an address that sends frames with a foreign label. Or the member's fence may report that the member
+ * belongs to another cluster. A proof is valid until the address sends our label, or until the member's fence reports
+ * that the member belongs to our ring.
  */
 export class MergeWatch {
   readonly #options: MergeOptions;
@@ -105,7 +109,7 @@ export class MergeWatch {
     return this.#raised;
   }
 
-  /** Increases whenever a member may have changed between ours and foreign. */
+  /** Increases whenever a member of ours may have been reclassified as foreign, or the other way round. */
   get changes(): number {
     return this.#changes;
   }
@@ -140,9 +144,9 @@ export class MergeWatch {
       const alarm = this.#alarms.get(key);
       if (alarm === undefined) return;
       alarm.lastOwnMs = known.lastMs;
-      // Make the alarm name the earliest frame that mentioned the member. The fence does not read frames in order of
-      // arrival: a member table may introduce the member, but the fence may first read the packet in which the app
-      // passes on the news.
+      // The alarm should refer to the earliest frame that mentioned the member, but the fence does not read frames in
+      // order of arrival. For example, the app may learn of the member from a member table, and then gossip about it in
+      // a packet. The fence may read that packet before the table.
       if (atMs < alarm.broughtBy.atMs) Object.assign(alarm, { atMs, broughtBy });
       return;
     }
@@ -177,8 +181,9 @@ export class MergeWatch {
   }
 
   /**
-   * Call this when the fence in front of the member reports that the member belongs to our ring. If an earlier report
-   * from a fence had proved the member foreign, this revokes that proof and its alarm. Other kinds of proof stay valid.
+   * Call this when the member's own fence reports that the member belongs to our ring. If the member counts as foreign
+   * because of an earlier report from a fence, this method discards that report and clears the alarm. Other kinds of
+   * proof stay valid.
    */
   clearFenceProof(tuple: Tuple): void {
     const key = tupleKey(tuple);
@@ -233,7 +238,7 @@ export class MergeWatch {
     return this.#options.provenSince(address, proof?.atMs ?? firstMs, nowMs);
   }
 
-  /** Whether a member that was first mentioned under a foreign label belongs to that cluster. */
+  /** Decides whether a member is foreign, given that a frame with a foreign cluster label mentioned it first. */
   #isForeign({ broughtBy: { atMs } }: OwnTuple, sighting: KeptSighting): boolean {
     const { label, firstMs, proof } = sighting;
     if (this.#provenOwn(sighting, atMs)) return false;
@@ -242,8 +247,8 @@ export class MergeWatch {
   }
 
   #accuse(key: string, own: OwnTuple, sighting: KeptSighting): void {
-    // The member may already have an alarm, even if it had expired from our own gossip. An alarm lasts until the member
-    // has also expired from the foreign table, which keeps members for longer.
+    // The member may already have an alarm, even if our own gossip stopped mentioning it and its entry in #own expired.
+    // An alarm lasts until the member's entry in #foreign has expired too, and #foreign keeps entries for longer.
     const standing = this.#alarms.get(key);
     if (own.own || standing === undefined) this.#changes++;
     own.own = false;
@@ -261,8 +266,8 @@ export class MergeWatch {
 }
 
 /**
- * The time within which all of our members learn of a new member. Rings of a thousand exchange their tables every three
- * minutes.
+ * All of our members learn of a new member within this time. Even in a ring of a thousand members, member tables are
+ * exchanged every three minutes.
  */
 export const PROPAGATION_MS = 5 * 60_000;
 
@@ -276,8 +281,9 @@ interface Informed {
 
 /**
  * Tracks which other clusters know our members. Normally a member is foreign if another cluster mentions it before our
- * own gossip does. But a cluster that knows our members may hear of a new member of ours first. So its mention counts
- * as evidence only if our own gossip took more than PROPAGATION_MS longer to mention the member.
+ * own gossip does. But a cluster that knows our members may be the first to hear of a new member of ours. A mention by
+ * such a cluster is therefore evidence only if it came more than PROPAGATION_MS before the first mention in our own
+ * gossip.
  */
 class InformedClusters {
   readonly #labels = new BoundedTable<Informed>(LABELS_MAX);

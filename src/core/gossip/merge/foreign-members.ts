@@ -18,12 +18,12 @@ interface ForeignLabel {
 }
 
 /**
- * A member that is in our own gossip, although its address has sent a foreign label. This is unrelated to memberlist's
- * `suspect` state.
+ * A member that may be foreign: our own gossip lists it, but a frame with a foreign cluster label came from its
+ * address. This is unrelated to memberlist's `suspect` state.
  */
 interface Suspect extends ForeignLabel, Tuple {}
 
-/** A member that was mentioned under a foreign label. */
+/** A member that was mentioned in gossip with a foreign cluster label. */
 export interface ForeignTuple extends ForeignSighting {
   /** Whether the member still counts as ours. */
   readonly own: boolean;
@@ -47,7 +47,7 @@ export class ForeignMembers {
   readonly #options: ForeignMembersOptions;
   /** Keyed by endpointKey. The port is ANY_PORT if the frame's source port does not identify the member. */
   readonly #labels = new BoundedTable<ForeignLabel>(LABELS_MAX);
-  /** The Mention of the current frame, shared by all members in that frame. */
+  /** The sender and other details of the current frame. All members that the frame mentions share this one object. */
   #last: { readonly source: FrameSource; readonly mention: Mention } | undefined;
 
   constructor(options: ForeignMembersOptions) {
@@ -68,8 +68,8 @@ export class ForeignMembers {
   }
 
   /**
-   * Records that a frame reports `tuple` as alive. The frame must be our own gossip, or a peer's frame with a foreign
-   * label.
+   * Records that a frame reports the member `tuple` as alive. Call this only for our own ring's gossip, or for a peer's
+   * frame with a foreign cluster label.
    */
   alive(source: FrameSource, tuple: Tuple, message: MentionedBy): void {
     const { merge } = this.#options;
@@ -99,7 +99,7 @@ export class ForeignMembers {
         if (shown === undefined || shown.shownIn.atMs < addressSinceMs) return undefined;
         return (senders.of(address, from)?.ownRequestMs ?? 0) < addressSinceMs ? shown : undefined;
       };
-      // At a shared address, only a datagram's source port identifies the member.
+      // If several members share the address, only a datagram's source port shows which of them sent the frame.
       const shown = shownAt(port) ?? (shared.includes(address) ? undefined : shownAt(ANY_PORT));
       if (shown !== undefined && this.labelOf(member, nowMs) === undefined)
         found.push({ name, address, port, ...shown });
@@ -108,8 +108,8 @@ export class ForeignMembers {
   }
 
   /**
-   * Call this when a suspect responds to a ping for its name. The response proves that the foreign label from its
-   * address is the member's own.
+   * Call this when a member from `suspects()` responds to a ping for its name. The response proves that this member
+   * sent the foreign cluster label that came from its address.
    */
   answered(suspect: Tuple, nowMs: number): void {
     const key = tupleKey(suspect);
@@ -118,14 +118,14 @@ export class ForeignMembers {
   }
 
   /**
-   * Records what the peer's fence at `address` reported at `atMs`: that its app is the member `name`, and that this
-   * member belongs to the cluster with `label`. If `label` is undefined, the member belongs to our cluster.
+   * Records a report that the fence at `address` made at `atMs`. The report says that the app behind that fence is the
+   * member `name`, and uses the cluster label `label`. If `label` is undefined, the member belongs to our ring.
    */
   guarded(name: string, address: string, label: Uint8Array | undefined, atMs: number): void {
     const { members, merge, addressRules } = this.#options;
     const member = members.get(name);
-    // If the report dates from before gossip listed the member at this address, it describes the address's previous
-    // owner.
+    // Ignore the other fence's report if gossip listed the member at this address only afterwards. Such a report
+    // describes the previous owner of the address.
     if (member?.address !== address || atMs < member.addressSinceMs || members.isApp(name)) return;
     if (label === undefined) merge.clearFenceProof(member);
     else if (isAliveOrSuspect(member) && !addressRules(atMs).shared.includes(address)) {
@@ -153,8 +153,8 @@ export class ForeignMembers {
     for (const { name, address, label, own } of this.tuples(nowMs)) {
       const member = members.get(name);
       const isMember = member?.address === address;
-      // During the warm-up, skip a member that our own gossip has not listed. The fence does not know all of our
-      // members yet, so it may be one of ours that another cluster's gossip mentions.
+      // Shortly after startup, the fence does not know all of our members yet. So a member that only another ring's
+      // gossip has mentioned may still be ours. Skip such members during that time.
       if (own || (!isMember && merge.warmingUp(nowMs))) continue;
       if (isMember && this.labelOf(member, nowMs) !== undefined) labels.set(`${address} ${name}`, label);
       if (!ours.has(address)) for (const id of instanceIds(name)) labels.set(`${address} ${id}`, label);
@@ -162,7 +162,7 @@ export class ForeignMembers {
     return labels;
   }
 
-  /** Returns all members that were mentioned under a foreign label. */
+  /** Returns all members that were mentioned in gossip with a foreign cluster label. */
   tuples(nowMs: number): ForeignTuple[] {
     const { foreign, merge } = this.#options;
     return Array.from(foreign.entries(), ([key, sighting]) => {

@@ -33,7 +33,9 @@ export function mentionIn(source: FrameSource, message: MentionedBy): Mention {
 
 /** A member that was mentioned under a foreign label. */
 export interface ForeignSighting extends Tuple {
-  /** A copy of the first foreign label under which it was mentioned. The sender chooses these bytes. */
+  /**
+   * A copy of the foreign cluster label on the first frame that mentioned the member. The sender controls these bytes.
+   */
   readonly label: Uint8Array;
   readonly firstMs: number;
   /** When the member was last mentioned, under a foreign label or in our own gossip. */
@@ -48,7 +50,7 @@ export interface KeptSighting extends ForeignSighting {
    * address of a connection cannot be spoofed.
    */
   readonly spokeMs: number;
-  /** The latest proof that the member belongs to the other cluster. */
+  /** The latest proof that the member belongs to the cluster that uses `label`. */
   readonly proof: Mention | undefined;
 }
 
@@ -76,9 +78,10 @@ interface Share {
 /**
  * The members that were reported alive under a foreign label, including in rejected frames.
  *
- * Anyone can invent any number of members, so a flood must displace only its own entries. The table has one share for
- * packets and a larger share for TCP, because a connection cannot be spoofed. Each sender has a limit within a share.
- * When a share is full, entries are evicted from the sender that has the most.
+ * Anyone can invent any number of members, so a flood must displace only its own entries. The table is therefore
+ * divided into two parts, called shares. One holds the entries from packets. The other holds the entries from TCP
+ * connections, and is larger because a connection cannot be spoofed. Within a share, each sender may have only a
+ * limited number of entries. When a share is full, the sender with the most entries loses some.
  */
 export class ForeignTable {
   readonly #limits: ForeignLimits;
@@ -139,7 +142,7 @@ export class ForeignTable {
       return true;
     }
     known.lastMs = Math.max(known.lastMs, atMs);
-    // Frames are not read in order of arrival, so this mention may be earlier than the one recorded as the first.
+    // The fence does not read frames in order of arrival, so this frame may be older than `known.firstMs`.
     if (atMs < known.firstMs) Object.assign(known, { firstMs: atMs, broughtBy, label: Uint8Array.from(label) });
     known.spokeMs = Math.max(known.spokeMs, spokeMs);
     if (share === this.#streams) this.#keep(known);
@@ -167,8 +170,8 @@ export class ForeignTable {
   }
 
   /**
-   * Records that our own gossip also mentions the member. That makes the entry worth keeping, so it moves to the part
-   * of the table that a flood of spoofed packets cannot evict from.
+   * Records that our own gossip also mentions the member. That makes the entry worth keeping, so this method protects
+   * it from eviction by a flood of spoofed packets.
    */
   touch(key: string, atMs: number): void {
     const known = this.#rows.get(key);
@@ -182,8 +185,8 @@ export class ForeignTable {
   }
 
   /**
-   * Marks an entry as recently used. If it came from a packet, also moves it to the part of the table for TCP, where
-   * spoofed packets cannot evict it.
+   * Marks an entry as recently used. If the entry is stored with the entries from packets, this method moves it to the
+   * entries from TCP connections. Spoofed packets cannot evict it there.
    */
   #keep(row: Row): void {
     if (row.sender.share === this.#streams) {
@@ -226,7 +229,7 @@ export class ForeignTable {
   }
 }
 
-/** Returns the sender with the most rows in the share. Returns `other` if no sender has more rows than `other`. */
+/** Returns the sender in `senders` that has the most rows. Returns `other` if no sender has more rows than `other`. */
 function largest({ senders }: Share, other: Sender): Sender {
   let most = other;
   for (const sender of senders.values()) if (sender.rows.size > most.rows.size) most = sender;

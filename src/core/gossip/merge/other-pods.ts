@@ -1,39 +1,44 @@
 /**
- * One fence's view of the pods of other rings, which it looks up by name in the PodDirectory. A pod belongs to another
- * ring if gateways found it as a member of that ring, or if it is behind a gossip Service and shares no Service with
- * our pods.
+ * One fence's view of the pods of other rings. The fence looks these pods up by name in the PodDirectory. A pod belongs
+ * to another ring in two cases:
+ * - Gateways have identified the pod as a member of that ring.
+ * - The pod is behind a gossip Service, and shares no Service with our pods.
  *
- * A member or hash ring instance is foreign, and is stripped from gossip, if it has both the name and an address
- * (current or previous) of such a pod. An address alone proves nothing, because the API server lists stale addresses
- * for a while after a power cut.
+ * A member or hash ring instance is foreign if it has both the name and an address (current or previous) of such a pod.
+ * The fence strips it from gossip. An address alone proves nothing, because the API server lists stale addresses for a
+ * while after a power cut.
  *
- * There is one false positive. If one of our pods gets the current or previous address of another ring's pod with the
- * same name, our pod is stripped too, until the API server lists its new address or it sends our label. If that takes
- * more than 10 s, the fences tell their apps that the member has left (identity/foreign-removal.ts). The apps accept
- * the member again when it refutes that.
+ * There is one false positive. Suppose that one of our pods has the same name as another ring's pod, and gets that
+ * pod's current or previous address. Our pod is then stripped too, until the API server lists the new address or our
+ * pod sends our cluster label. If that takes more than 10 s, the fences tell their apps that the member has left
+ * (identity/foreign-removal.ts). The apps accept the member again when the member refutes that report.
  */
 import { type Cidr, createAdmission, NO_ADMISSION_RULES } from '../../policy/admission.ts';
 import type { PodDirectory } from './pod-directory.ts';
 
-/** What a fence knows in addition to the API server's list of pods. It can be copied with structured clone. */
+/**
+ * The facts that a fence needs to recognise other rings' pods, besides the API server's list of pods. The object can be
+ * copied with structured clone.
+ */
 export interface PodScope {
   /** The name of the fence's ring. */
   readonly ring: string;
   /**
    * Whether the stage is `observe`. At that stage, a pod may be a real member even if the gateway's selector does not
-   * match it. So it must not count as foreign. It must block the step to the next stage instead.
+   * match it. Such a pod must not count as foreign. Instead, the pod must keep the ring from advancing to the next
+   * stage.
    */
   readonly isObserving: boolean;
-  /** The configured CIDRs. A CIDR allows members without knowing their names. */
+  /** The CIDRs on the allowlist. A member at an address in one of these CIDRs is allowed, whatever its name. */
   readonly cidrs: readonly Cidr[];
   /**
-   * The addresses that DNS lists for the ring. Excludes addresses that are only still allowed because of the grace
-   * period.
+   * The addresses that DNS currently lists for the ring. An address that DNS has dropped stays on the allowlist for a
+   * grace period, but is not included here.
    */
   readonly dns: readonly string[];
   /**
-   * A member or an instance may have a different name from its pod. This lists such members and instances if they are
-   * proven to belong to another ring's pod (identity/neighbours.ts). Each entry is a result of `placeOf`.
+   * The members and hash ring instances that are proven to run in another ring's pod, although they are not named after
+   * that pod (identity/neighbours.ts). Each entry is an address and a name, joined by `placeOf`.
    */
   readonly places?: readonly string[] | undefined;
 }
@@ -52,8 +57,8 @@ export interface OtherPods {
   /** Whether a pod of another ring has this name and address, so that the member counts as foreign. */
   has(name: string, address: string | undefined): boolean;
   /**
-   * Whether a pod of another ring has this name and address, but the member may still be ours, because the address is
-   * allowlisted or has sent our label.
+   * Whether a member matches another ring's pod by name and address, but may still be ours. That is the case if the
+   * address is on the allowlist or has sent our cluster label.
    */
   isExempt(name: string, address: string | undefined): boolean;
   /** Whether the name alone suggests another ring's pod, whatever address gossip gives for it (unconfirmed-pods.ts). */
@@ -79,8 +84,8 @@ export function otherPodsOf(directory: PodDirectory, scope: PodScope, ownLabelMs
   const { ring, isObserving, cidrs } = scope;
   const { admits: isInCidrs } = createAdmission({ ...NO_ADMISSION_RULES, cidrs, byListing: true });
   const dns = new Set(scope.dns);
-  // Read our own pods from the same directory as the other rings' pods, so that a reused address never flips between
-  // ours and foreign.
+  // Read our own pods from the same PodDirectory as the other rings' pods. Otherwise a reused address could count as
+  // ours at one moment and as foreign at the next.
   const isListed = (address: string): boolean => dns.has(address) || directory.hasAddress(ring, address);
   const hasName = (name: string): boolean => directory.named(name).some((pod) => directory.isOutside(ring, pod));
 
@@ -88,25 +93,26 @@ export function otherPodsOf(directory: PodDirectory, scope: PodScope, ownLabelMs
   const placesOf = (name: string): { readonly address: string; readonly isExempt: boolean }[] => {
     const pods = directory.named(name);
     const ours = pods.filter(({ rings }) => rings.includes(ring));
-    // Ignore the addresses of our own pods with this name. Two Helm releases of one chart have pods with the same
-    // names, and the other release's pod may take over an address from ours. An instance with that name and address may
-    // then still be our own.
+    // Two Helm releases of one chart have pods with the same names, and the other release's pod may take over an
+    // address from our pod. A hash ring instance with that name and address may then still be ours. So ignore every
+    // address of our own pods that have this name.
     const doubted = ours.flatMap(({ addresses }) => addresses.map(({ address }) => address));
     return pods
       .filter((pod) => directory.isOutside(ring, pod) && pod.listing !== 'unlisted' && (pod.isSelected || !isObserving))
       .flatMap(({ addresses }) => addresses.filter(({ address }) => !doubted.includes(address)))
       .map(({ address, sinceMs }) => {
-        // Our label counts only if it arrived after the pod got the address. An earlier label came from the address's
-        // previous owner.
+        // Our cluster label counts as evidence only if the address sent it after the pod got that address. Anything
+        // earlier came from the previous owner of the address.
         const looksOurs = isListed(address) || ownLabelMs(address) > sinceMs;
-        // An address that is listed or sends our label normally exempts the member from stripping. It does not if one
-        // of our pods has the address under a different name, because that pod explains both signs.
+        // A member is normally not stripped if its address looks like ours: DNS or the API server lists the address for
+        // our ring, or the address sends our cluster label. The exception is an address that one of our pods has under
+        // a different name. The address then looks like ours because of that pod, not because of the member.
         const isExplained = ours.length === 0 && directory.hasAddress(ring, address);
         return { address, isExempt: isInCidrs(address) || (looksOurs && !isExplained) };
       });
   };
-  // A cheap pre-check that rules out our own members, which gossip mentions constantly. Another ring's pod may have the
-  // same name as one of them, but it has a different address.
+  // Gossip mentions our own members constantly, so rule them out with this cheap check first. Another ring's pod may
+  // have the same name as one of our members, but that pod has a different address.
   const isKnownAt = (name: string, address: string | undefined): boolean =>
     directory
       .named(name)

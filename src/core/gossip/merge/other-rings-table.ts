@@ -11,17 +11,18 @@ interface HeardTable extends Pick<FrameSource, 'peer' | 'atMs'> {
 }
 
 /**
- * Call this when our app dialled `peer` and received its table. If the table belongs to another ring, returns its
- * members that violate the identity rules. These are reported as a suspected merge without waiting for `admit.grace`.
- * `members` are all members in our gossip except our app, which the other ring may already know.
+ * Call this when our app has connected to `peer` and received its member table. If the table belongs to another ring,
+ * returns the table's members that violate the identity rules. They are reported as a suspected merge immediately,
+ * without the grace period (`admit.grace`). `members` holds all members in our gossip. It excludes our app, because the
+ * other ring may already know our app.
  *
- * Returns no members if the table may be ours, so that the grace period applies. That is the case if:
- * - packets introduced the other ring's members before its first full table, or the peer has not joined its own ring
- *   yet;
- * - the dialled address is not that of a member of ours that is still remembered (GONE_MS, or `memory.window` if
- *   longer);
- * - our ring has no members other than our app and the one that was dialled;
- * - the other ring's members have the same names as ours.
+ * If the table may be ours, the result is empty and the grace period applies. That happens in these cases:
+ * - Gossip packets mentioned the other ring's members before its first full table arrived.
+ * - The peer has not joined its own ring yet.
+ * - We remember no member of ours at the peer's address. Members are remembered for GONE_MS or `memory.window`,
+ *   whichever is longer.
+ * - Our ring has no members other than our app and the member that it tried to reach.
+ * - The other ring's members have the same names as ours.
  *
  * The grace period also applies if the other ring dialled ours, or if the kernel fallback forwarded the first table
  * while the fence was down.
@@ -37,9 +38,10 @@ export function foreignMembersInTable(
   if (foreigners.length === 0 || rows.length < 2) return [];
   const first = firstAtEndpoints(members);
   const isFirst = (member: Member) => first.get(endpointOfMember(member)) === member;
-  // Whether a member counts as ours. Being allowlisted is not enough if the address had another member before, because
-  // DNS may still list the address for that dead member. But our own apps also restart at the same address under a new
-  // name. So the new name does count as ours after REAPED_MS, when member tables no longer list the old one.
+  // Whether a member counts as ours. Its address must be on the allowlist. If another member had the address before,
+  // that is not enough, because DNS may still list the address for the dead member. However, our own apps can also
+  // restart at the same address under a new name. So the new member does count as ours after REAPED_MS, when member
+  // tables no longer list the old one.
   const isOurs = (member: Member) => member.admitted && (isFirst(member) || atMs - member.addressSinceMs > REAPED_MS);
   if (rows.some(isOurs) || !foreigners.some(isFirst)) return [];
   // Require that our app dialled the address of an established member of ours. Otherwise the table may come from new

@@ -29,10 +29,10 @@ export interface DirectoryPod extends PodName {
    */
   readonly listing: 'placed' | 'pending' | 'unlisted';
   /**
-   * The pod's latest address and its previous address. After a node reboots, gossip in the pod's ring still lists the
-   * pod's member and instance at the previous address. By then, that address often belongs to one of our pods. Older
-   * addresses are not kept. So quarantine does not strip a foreign member at an older address, and the member stays
-   * until the app declares it dead.
+   * The pod's latest address and its previous address. The previous one matters after a node reboots: the pod's ring
+   * still lists the pod's member and dskit instance there, but one of our pods often has that address by then. Older
+   * addresses are not kept, so quarantine does not remove a foreign member at such an address. That member stays until
+   * the app declares it dead.
    */
   readonly addresses: readonly PodAddress[];
 }

@@ -42,7 +42,7 @@ interface QuarantinedPacket {
   readonly packet: Uint8Array | undefined;
   /** The number of foreign members' alive entries and dskit instances that were removed. */
   readonly stripped: number;
-  /** The number of other messages that were removed. */
+  /** The number of removed messages that `stripped` does not count. */
   readonly dropped: number;
 }
 
@@ -67,8 +67,8 @@ export const FOR_MEMBERS_ONLY: ReadonlySet<number | undefined> = new Set([
 ]);
 
 /**
- * Which messages of a packet to keep. `broadcasts` are the types in FOR_MEMBERS_ONLY. `vital` is the rest: probes,
- * their responses, and suspect and dead messages.
+ * Which messages of a packet to keep. `broadcasts` keeps only the types in FOR_MEMBERS_ONLY. `vital` keeps only the
+ * other types, such as pings, acks, and suspect and dead messages.
  */
 export type PacketPart = 'all' | 'vital' | 'broadcasts';
 
@@ -151,7 +151,7 @@ interface QuarantinedStream {
   readonly message: Uint8Array | undefined;
   /** The number of foreign members' alive rows and dskit instances that were removed. */
   readonly stripped: number;
-  /** The number of other rows and probes that were removed. */
+  /** The number of removed rows and probes that `stripped` does not count. */
   readonly dropped: number;
 }
 

@@ -79,7 +79,7 @@ export interface QuarantineRules {
   readonly pods?: PodScope;
   /**
    * If set, quarantine also strips members and instances that are named after another ring's pod, whatever their
-   * address, except for the names in this list. If the name is the only reason to strip a member, the fence never tells
+   * address. The names in this list are exempt. If a member is stripped only because of its name, the fence never tells
    * the app that the member has left.
    */
   readonly passingNames?: readonly string[];
@@ -92,8 +92,8 @@ export interface QuarantineRules {
 export const NO_QUARANTINE_RULES: QuarantineRules = { foreign: [], own: [], identity: NO_IDENTITY_RULES };
 
 /**
- * Answers queries about members from the quarantine rules. If both one of our members and a foreign member match, ours
- * takes precedence.
+ * Uses the quarantine rules to tell whether a member is foreign. If a name or an address matches both one of our
+ * members and a foreign member, it counts as ours.
  */
 export interface QuarantineSet {
   /** Whether an alive entry describes a foreign member. `address` is the raw bytes from gossip. */
@@ -112,7 +112,10 @@ export interface QuarantineSet {
    * app must not spread that news: if it reached the member's own ring, it would split that ring.
    */
   isDeclaredLeft(name: string): boolean;
-  /** Like isDeclaredLeft, for a row of a member table. The app keeps such rows in its table for a while. */
+  /**
+   * Whether a row of a member table describes a foreign member that the fence has reported to its app as having left.
+   * The app keeps such rows in its table for a while.
+   */
   isDeclaredLeftRow(row: PushPullNode): boolean;
   readonly instances: ForeignInstances;
   /** Returns the foreign instances that our app has in the hash ring with this KV key. */
@@ -125,8 +128,8 @@ export function isOtherPod(pods: OtherPods, name: string, address: string): bool
 }
 
 /**
- * Builds the queries for a set of rules. `pods` must belong to the rules' scope. Queries take constant time, except for
- * name patterns.
+ * Builds a QuarantineSet from the rules. The `pods` argument must have been built from the `pods` field of those rules.
+ * Lookups take constant time, except for name patterns.
  */
 export function createQuarantine(
   { foreign, own, identity, passingNames, declaredLeft = [], instances = [] }: QuarantineRules,
@@ -198,14 +201,17 @@ function foreignInstances(
   };
 }
 
-/** Returns the keys that a member's instances have in any hash ring. */
+/**
+ * Returns the lookup keys for the hash ring instances that a member may own. Each key combines the member's address
+ * with one possible instance ID.
+ */
 function instanceKeys({ name, address }: Tuple): string[] {
   return instanceIds(name).map((id) => placeOf(id, address));
 }
 
 /**
- * Both `strip` (for a foreign member's alive entry) and `drop` (for anything else) remove the entry. They are counted
- * separately.
+ * What quarantine does with an entry. `strip` removes a foreign member's alive entry, and `drop` removes any other
+ * entry. The two differ only in how they are counted.
  */
 type EntryFate = 'pass' | 'strip' | 'drop';
 
@@ -238,19 +244,21 @@ export function fateOfRow(
 }
 
 /**
- * Decides whether a foreign member wrote a push/pull. Such a table loses the rows that report our members as suspect,
- * dead or left.
+ * Decides whether a foreign member wrote the member table in a push/pull. If so, quarantine removes the rows that
+ * report our members as suspect, dead or left.
  *
  * The writer is foreign if the peer's address is known to be foreign. However, a newly started fence knows no foreign
- * addresses, and a running fence forgets dead foreign members. The rows then decide, because every table lists its
- * writer. The writer counts as foreign if the table lists a foreign member at the peer's address. If the peer dialled
- * (perhaps through NAT), any alive foreign member in the table is enough. In a merged ring our own members list foreign
- * members too, so the rows are ignored if the peer sent our label, or if the table has an alive member of ours at the
- * peer's address.
+ * addresses, and a running fence forgets dead foreign members. Every table lists its own writer, so the fence also
+ * looks at the rows:
+ * - The writer counts as foreign if the table lists a foreign member at the peer's address.
+ * - If the peer opened the connection, NAT may hide its address. Any alive foreign member in the table is then enough.
  *
- * This can be wrong in both directions. A foreign member that shares its address with one of ours may get its
- * accusations through. An unlabelled member of ours that dials through NAT loses those rows while it still lists
- * foreign members.
+ * In a merged ring, our own members list foreign members too. So those two rules do not apply if the peer sent our
+ * cluster label, or if the table has an alive member of ours at the peer's address.
+ *
+ * The decision can be wrong in two ways. If a foreign member shares its address with one of ours, its reports about our
+ * members may pass. If one of our members connects through NAT without the cluster label, its reports are removed for
+ * as long as it lists foreign members.
  */
 export class TableWriter {
   readonly #source: FrameSource;
@@ -261,8 +269,8 @@ export class TableWriter {
   constructor(source: FrameSource, set: QuarantineSet) {
     this.#source = source;
     this.#set = set;
-    // A peer that sent our label is one of ours. A response does not show that, because it only inherits the label
-    // state of our own request.
+    // A peer that sent our cluster label is one of ours. A response carries no label of its own: its `labelState` is
+    // copied from our request, so it proves nothing.
     this.#showsOwnWriter = source.labelState === 'own' && !source.answer;
   }
 
@@ -272,16 +280,16 @@ export class TableWriter {
     const isAlive = State === NODE_STATE.alive;
     // If the peer dialled, its source port does not identify it.
     const isAtPeer = addressText(Addr) === peer.address && (!answer || Port === peer.port);
-    // If the peer dialled us, perhaps through NAT, any alive row may be the writer's. In a response, only the row at
-    // the peer's address counts. A restarted app may join through a load balancer, and if that response were taken for
-    // a foreign member's, it would lose the row that says the app is dead. The app needs that row in order to refute
-    // it.
+    // If the peer opened the connection, NAT may hide its address, so any alive row may describe the writer. In a
+    // response, only the row at the peer's address counts. This matters when a restarted app joins through a load
+    // balancer. If the fence mistook that response for a foreign member's, it would remove the row that reports the app
+    // as dead. The app must see that row in order to refute it.
     const mayBeWriter = isAtPeer || (isAlive && !answer);
     if (this.#set.foreignAlive(Name, Addr, Port)) this.#showsForeignWriter ||= mayBeWriter;
     else this.#showsOwnWriter = isAlive && isAtPeer;
   }
 
-  /** Call this once every row was read. */
+  /** Call this after passing every row of the member table to `read`. */
   isForeignWriter(): boolean {
     if (!isFromPeer(this.#source)) return false;
     const { address, port } = this.#source.peer;
@@ -305,22 +313,22 @@ export function stripsInstance({ id, address, state }: RingInstance, set: Quaran
 const RULES_AGE_MS = 1_000;
 
 /**
- * Used instead of RULES_AGE_MS once a member has changed between ours and foreign. The rules are not rebuilt
- * immediately, because a flood of new names would then rebuild them for every message.
+ * The maximum age of the cached rules after a member is reclassified as ours or as foreign. It replaces RULES_AGE_MS.
+ * The rules are not rebuilt immediately, because a flood of new names would then trigger a rebuild for every message.
  */
 const CHANGED_AGE_MS = 100;
 
 /**
- * The cache's maximum age grows by one millisecond for every TUPLES_PER_MS foreign members. Rebuilding the rules costs
- * two or three microseconds per member, so rebuilding takes about 5% of the time.
+ * The quarantine rules stay cached one millisecond longer for every TUPLES_PER_MS foreign members. Rebuilding the rules
+ * costs two or three microseconds per member, so the thread spends about 5% of its time on rebuilds.
  */
 const TUPLES_PER_MS = 20;
 
 type Tuples = ReadonlyMap<string, Tuple>;
 
 /**
- * Returns the identity rules without DNS. DNS lags behind the ring and lists only ready members, so using it would
- * strip our own members.
+ * Returns the rules on members' names and addresses that quarantine may act on. The result leaves out DNS. DNS lags
+ * behind the ring and lists only ready members, so relying on it would strip our own members.
  */
 function strippingRules({ cidrs, names, dns }: IdentityRules): IdentityRules {
   return { cidrs: dns === undefined ? cidrs : [], names };
@@ -334,9 +342,12 @@ interface RuledTables {
 }
 
 /**
- * Returns a function that gives the current quarantine rules. The function returns the same object until the rules
- * change. Gossip shows a member to be foreign if another cluster mentioned it before ours did. A fence that has just
- * started cannot know that order, so during its warm-up, gossip alone never puts a member in quarantine.
+ * Returns a function that gives the current quarantine rules. That function returns the same object until the rules
+ * change.
+ *
+ * A member counts as foreign if it appeared in another ring's gossip before it appeared in ours. A fence that has just
+ * started cannot know which came first. So for a warm-up period after startup, gossip alone never puts a member in
+ * quarantine.
  */
 export function trackQuarantineRules(
   identityRules: () => IdentityRules,
@@ -354,9 +365,9 @@ export function trackQuarantineRules(
   let madeAt = -1;
 
   /**
-   * Whether the member violates an identity rule that quarantine acts on. Missing from DNS is no reason to strip a
-   * member, but a disallowed name is. `outside` is 'address' if a member breaks both rules, so the name must be checked
-   * again here.
+   * Whether quarantine strips the member because of its name or address. A disallowed name is a reason to strip a
+   * member, but an address that is missing from DNS is not. If both apply, the member's `outside` field reports only
+   * 'address', so the name must be checked again here.
    */
   const strips = ({ outside, name }: Member): boolean =>
     outside === 'address' && known.dns !== undefined ? outsideName(name) : outside !== undefined;
@@ -381,7 +392,8 @@ export function trackQuarantineRules(
   return (nowMs) => {
     const latest = identityRules();
     const { byGossip, pods, passingNames, declaredLeft } = scopeAt(nowMs);
-    // The identity rules change with every DNS response, but they matter here only if `byGossip` is set.
+    // The allowed names and addresses (`latest`) change with every DNS response. Quarantine uses them only with
+    // `quarantine: true` (`byGossip`), so ignore those changes otherwise.
     const isOtherScope =
       byGossip !== scope.byGossip ||
       pods !== scope.pods ||

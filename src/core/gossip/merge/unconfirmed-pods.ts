@@ -9,12 +9,15 @@ import { instanceIds } from '../gossip.ts';
 import { NO_OTHER_PODS, type OtherPods } from './other-pods.ts';
 
 /**
- * How long quarantine strips an entry that is named after another ring's pod, while it waits for the API server to list
- * the entry's address for that pod. The entry may be ours, so this is half the time after which a dskit instance counts
- * as unhealthy.
+ * A gossip entry may have the name of another ring's pod, but an address that the API server does not list for that
+ * pod. Quarantine strips such an entry for this long, to let the API server catch up. The entry may turn out to be
+ * ours, so the wait is only half the time after which a dskit instance counts as unhealthy.
  */
 export const CONFIRM_WITHIN_MS = 30_000;
-/** If gossip does not repeat a name for this long, the name is forgotten and has to wait for confirmation again. */
+/**
+ * If gossip does not repeat a name for this long, the name is forgotten. If it reappears, quarantine strips it again
+ * while waiting for the API server to confirm its address.
+ */
 export const FORGET_AFTER_MS = 60 * 60_000;
 /** The maximum number of tracked names. It equals the maximum number of members in a ring. */
 const SIGHTINGS_MAX = 10_000;
@@ -45,8 +48,8 @@ export class UnconfirmedPods {
   }
 
   /**
-   * Records that gossip mentions an alive member or instance. If the app wrote the message, the app already knows the
-   * member, so quarantine lets the name through immediately.
+   * Records that gossip mentions an alive member or dskit instance. If our own app sent the message (`byApp`), the app
+   * already knows that name, so quarantine stops stripping it immediately.
    */
   note({ name, address }: NamedAddress, atMs: number, byApp: boolean): void {
     const pod = instanceIds(name).find((id) => this.#others.looksForeign(id));
@@ -67,7 +70,7 @@ export class UnconfirmedPods {
       this.#revision = others.revision();
       for (const one of this.#inApp()) this.note(one, nowMs, true);
     }
-    // A fast path: this runs for every message, and there are usually no sightings.
+    // A fast path: this runs for every message, and usually no unconfirmed names are being tracked.
     if (this.#sightings.size === 0 && this.#passing.length === 0) return this.#passing;
     this.#sightings.prune(({ pod, address, lastMs }) => nowMs - lastMs > FORGET_AFTER_MS || others.has(pod, address));
     const passing = this.#sightings

@@ -1,10 +1,10 @@
 /**
- * Lists the members and dskit instances that look foreign without proof.
+ * Lists the members and hash ring instances that appear to be foreign, although there is no proof.
  *
- * The fence normally waits for `admit.grace` before it warns. It warns within seconds if the unlisted entries clearly
- * come from another ring:
- * - Your app dialled a previous member's address, and received a member list with none of your members.
- * - An instance registered more than ten minutes before it appeared in your hash ring.
+ * The fence normally waits for `admit.grace` before it warns. It warns within seconds if a member or instance is not on
+ * the allowlist and clearly comes from another ring. There are two such cases:
+ * - The app connected to a former member's address, and received a member list with none of our members.
+ * - An instance registered more than ten minutes before it appeared in our hash ring.
  */
 import type { IdentityRules, Outside } from '../../policy/admission.ts';
 import type { FrameSource } from '../gossip.ts';
@@ -17,9 +17,12 @@ import { unusedKeys } from '../unused-keys.ts';
  */
 export interface MergeWarning {
   readonly kind: 'member' | 'instance' | 'instance_without_member';
-  /** The identity rule that it violates. Undefined for an instance without a member. */
+  /**
+   * Whether the member or instance violates the allowlist by its address or by its name. Undefined for an instance
+   * without a member.
+   */
   readonly outside: Outside | undefined;
-  /** The settings that define our addresses, such as "admit.dns". */
+  /** The names of the settings that list the allowed addresses, such as "admit.dns". */
   readonly addressRules: string;
   /** The member's name or the instance's ID. This is untrusted text. */
   readonly name: string;
@@ -30,14 +33,16 @@ export interface MergeWarning {
   /** Whether quarantine is about to remove the member or instance. */
   readonly leaving: boolean;
   readonly sinceMs: number;
-  /** If another ring's member table introduced the member, the peer that sent the table. */
+  /** Set if the member first appeared in another ring's member table. The value is the peer that sent that table. */
   readonly broughtBy?: FrameSource['peer'] | undefined;
-  /** Whether it is an instance that comes from another ring (KvInstance). */
+  /** Whether the warning is about a hash ring instance that comes from another ring. See `KvInstance.fromOtherRing`. */
   readonly fromOtherRing?: boolean;
 }
 
 interface WarningOptions {
-  /** The rules from which `outside` was computed. */
+  /**
+   * The allowlist rules that the members and instances were checked against. Their `outside` fields hold the results.
+   */
   readonly identity: IdentityRules;
   /** The current wall clock time, for comparison with heartbeats. */
   readonly wallMs: number;
@@ -49,12 +54,12 @@ interface WarningOptions {
 }
 
 /**
- * Returns up to `limit` warnings, oldest first. They cover alive members and dskit instances that violate the identity
- * rules, and new instances that have no member at their address.
+ * Returns up to `limit` warnings, oldest first. They cover alive members and hash ring instances whose address or name
+ * is not allowed, and new instances that have no member at their address.
  *
- * The grace period does not apply to members and instances that violate the rules and evidently come from another ring
- * (`broughtBy`, `fromOtherRing`). This can include a new member of ours until DNS lists it, or an instance that
- * registered during a partition.
+ * A warning normally appears only after `graceMs`. There is no such delay if a member or instance is not allowed and
+ * evidently comes from another ring (`broughtBy`, `fromOtherRing`). These early warnings can also name a new member of
+ * ours that DNS does not list yet, or an instance that registered during a partition.
  */
 export function mergeWarnings(
   members: Iterable<Member>,
@@ -95,8 +100,8 @@ export function mergeWarnings(
 }
 
 /**
- * Whether the instance is running and appeared after the fence's warm-up, although no member has ever been seen at its
- * address.
+ * Whether the instance is new and running, although no member has ever been seen at its address. An instance is not new
+ * if the fence first saw it just after starting, while still learning the members.
  */
 function lacksMember({ atStart, ip, memberMs, timestamp }: KvInstance, wallMs: number): boolean {
   return !atStart && ip !== undefined && memberMs === 0 && wallMs - timestamp * 1_000 <= HEARTBEAT_MS;

@@ -13,7 +13,7 @@ export class ByteQueue {
     return this.#bytes.subarray(this.#start, this.#end);
   }
 
-  /** Copies `chunk`. */
+  /** Copies `chunk` to the end of the queue. */
   append(chunk: Uint8Array): void {
     if (this.#end + chunk.length > this.#bytes.length) {
       const held = this.view();

@@ -1,6 +1,6 @@
 /**
- * The compress layer around messages, `9 msgpack{Algo, Buf}`: memberlist util.go `decompressPayload` and
- * `decompressBuffer`.
+ * Encodes and decodes memberlist's compress message, which wraps another message. It consists of the type byte 9 and
+ * the msgpack struct `{Algo, Buf}`. See `decompressPayload` and `decompressBuffer` in memberlist's util.go.
  */
 
 import { MESSAGE_TYPE } from '../message-type.ts';
@@ -38,9 +38,9 @@ export function decompressMessage(message: Uint8Array, maxBytes: number): Parsed
 const WASTEFUL: ReadonlySet<CodecReason> = new Set(['lzw_code', 'lzw_truncated', 'snappy_corrupt', 'expanded_limit']);
 
 /**
- * Each packet has a budget of decompressed bytes. Returns what is left of the budget after decompressing one layer gave
- * `result`. A layer that failed may have used the whole budget, and a packet can hold thousands of layers. A failure
- * therefore halves the budget, as in policy/shield.ts.
+ * Each packet has a budget of decompressed bytes. Returns what is left of the budget after one compressed layer.
+ * `result` is the outcome of decompressing that layer. A layer that failed may have used the whole budget, and a packet
+ * can hold thousands of layers. A failure therefore halves the budget, as in policy/shield.ts.
  */
 export function expandedLeftAfter(expandedLeft: number, result: Parsed<Uint8Array>): number {
   if (result.ok) return expandedLeft - result.value.length;

@@ -106,8 +106,8 @@ export function isList(byte: number | undefined = 0): boolean {
 }
 
 /**
- * Returns the offset at which the content of the raw value at `at` starts. The value must be complete. Returns
- * SCAN.invalid if it is not a raw value.
+ * Returns the offset of the content of the string or binary value at `at`. The value must be complete. Returns
+ * SCAN.invalid for any other type of value.
  */
 export function rawStart(bytes: Uint8Array, at: number): number {
   const byte = bytes[at] ?? 0;
@@ -118,7 +118,8 @@ export function rawStart(bytes: Uint8Array, at: number): number {
 }
 
 /**
- * Returns how many bytes go-msgpack would read from the raw value or list at `at`. The value's head must be complete.
+ * Returns how many bytes go-msgpack would read from the string, binary value or list at `at`. The value's msgpack
+ * header must be complete.
  */
 export function bytesLength(bytes: Uint8Array, at: number): number {
   const byte = bytes[at] as number;
@@ -153,7 +154,7 @@ export function structHead(bytes: Uint8Array, at: number, end: number): StructHe
   return entries > MSGPACK_ENTRIES_MAX ? SCAN.entries : { isMap: opensMap(bytes[at]), entries, next };
 }
 
-/** Reads the head of a struct into `head`. Returns 0, or a SCAN code. */
+/** Reads a struct's msgpack header into `head`. Returns 0, or a SCAN code. */
 function openStruct(bytes: Uint8Array, at: number, end: number): number {
   if (at >= end) return SCAN.truncated;
   if (!isList(bytes[at]) && bytes[at] !== 0xc0) return SCAN.invalid;
@@ -231,12 +232,12 @@ function skipLong({ kind, isAddedLater }: ScanField, bytes: Uint8Array, at: numb
   if (kind === 'text') {
     // The field was added in a later memberlist release. Older releases skip it as unknown, and read a first byte of
     // 0xe0 or more as a one-byte number. Newer releases read that byte as the start of a string of 64 bytes or more.
-    // The two would then parse the rest of the struct differently.
+    // Older and newer releases would therefore parse the rest of the struct differently.
     if (isAddedLater && byte >= 0xe0) return SCAN.disguised;
     const next = skipKey(bytes, at, end);
     return next === SCAN.invalid && isAddedLater ? skipValue(bytes, at, end) : next;
   }
-  // Valid numbers and booleans never get here, because their first byte determines their size.
+  // This function is never called for a valid number or boolean, because the first byte determines its size.
   const isOfKind = kind === 'bytes' && (isRaw(byte) || isList(byte));
   return isAddedLater || isOfKind ? skipValue(bytes, at, end) : SCAN.invalid;
 }
@@ -273,8 +274,8 @@ export interface ScanField {
    */
   readonly isAddedLater: boolean;
   /**
-   * The size of a value, indexed by its first byte. 0 if that byte does not determine the size, or if the value is not
-   * valid for the field.
+   * Maps the first byte of a value to the value's size. The entry is 0 if that byte does not determine the size, or if
+   * such a value is not valid for the field.
    */
   readonly sizes: Uint8Array;
 }
@@ -290,8 +291,8 @@ export interface ScanPlan {
   /** The names of all fields in order, each padded to NAME_ROOM_BYTES. */
   readonly names: Uint8Array;
   /**
-   * A lookup table from a name's length and last letter (slotOf) to the position of the only matching field, or
-   * NO_FIELD.
+   * A lookup table that finds a field by the length and last letter of its name. `slotOf` computes the index. Each
+   * entry is the position of the only matching field, or NO_FIELD.
    */
   readonly slots: Uint8Array;
 }
@@ -312,10 +313,10 @@ function slotOf(length: number, last: number): number {
 }
 
 /**
- * Prepares `schema` for scanning. Visitors are called for the fields in `watched`, or for all fields by default. The
- * schema's `omitEmpty` fields are marked `isAddedLater`, because they are exactly the ones that the oldest releases
- * lack (Source*, added in v0.2.0). Throws a RangeError if the schema does not fit into a plan, which is a programming
- * error.
+ * Prepares `schema` for scanning. A scan visits only the fields in `watched`, or all fields if `watched` is omitted.
+ * The oldest memberlist releases lack the Source* fields, which were added in v0.2.0. Those are exactly the schema's
+ * `omitEmpty` fields, so each `omitEmpty` field is marked `isAddedLater`. Throws a RangeError if the schema does not
+ * fit into a ScanPlan, which is a programming error.
  */
 export function scanPlan({ fields, omitEmpty }: Schema, watched?: ReadonlySet<string>): ScanPlan {
   const names = Object.keys(fields);
@@ -359,8 +360,8 @@ function sizeOf(kind: FieldKind, byte: number): number {
 }
 
 /**
- * The bytes from `start` to `end` are a name. Returns the position of the field with that name, or -1 if there is none.
- * Never throws.
+ * Reads a field name from `bytes`, between `start` and `end`. Returns that field's position in `plan`, or -1 if no
+ * field has that name. Never throws.
  */
 export function fieldByName(plan: ScanPlan, bytes: Uint8Array, start: number, end: number): number {
   const length = end - start;

@@ -238,7 +238,10 @@ type Family = (typeof FAMILY)[keyof typeof FAMILY];
 
 /** The result of readHead. The caller provides the object, so that nothing is allocated. */
 export interface Head {
-  /** The number, the length in bytes, or the count of entries. Integers beyond 2^53 are rounded. */
+  /**
+   * Holds an integer's value, a string's length in bytes, or the number of entries in an array or map. Integers beyond
+   * 2^53 are rounded.
+   */
   value: number;
   /** Offset after the head. */
   next: number;
@@ -270,7 +273,7 @@ export function readHead(bytes: Uint8Array, at: number, head: Head): Family {
 }
 
 function wideHead(byte: number, width: number, bytes: Uint8Array, at: number, head: Head): Family {
-  // fixext 1, 2, 4, 8, 16: a type byte and as many bytes of payload.
+  // A fixext value has one type byte, followed by 1, 2, 4, 8 or 16 bytes of payload.
   if (byte >= 0xd4 && byte <= 0xd8) return found(head, FAMILY.other, 1 + 2 ** (byte - 0xd4));
   if (byte === 0xca || byte === 0xcb) return found(head, FAMILY.other, 0);
   const value = readUnsigned(bytes, at, width);

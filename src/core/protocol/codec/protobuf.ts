@@ -40,10 +40,10 @@ export class ProtoReader {
    * message, because gogo/protobuf lets a key or value run past its entry.
    */
   readonly #limit: number;
-  /** If this reader reads a map entry, the wire types of the entry's key and value. */
+  /** The wire types of a map entry's key and value. Set only in a reader for a map entry. */
   readonly #entry: readonly [key: number, value: number] | undefined;
 
-  /** Reads `bytes` from `at` to `end`; `limit` and `entry` are for the entries of maps. */
+  /** Reads `bytes` from `at` to `end`. Pass `limit` and `entry` only to read a map entry. */
   constructor(
     bytes: Uint8Array,
     at = 0,

@@ -4,7 +4,7 @@
  */
 import { isUtf8 } from 'node:buffer';
 
-/** Up to this length, ASCII is converted faster in JavaScript than by a call into the engine. */
+/** Up to this length, JavaScript code converts ASCII faster than a call into native code does. */
 const INLINE_BYTES = 12;
 
 /**

@@ -12,18 +12,18 @@ import { respell } from './spelling.ts';
 import { unknownKeyAdvice } from './unknown-keys.ts';
 
 /**
- * The number of conversion rounds. The first converts the values, and the second converts the entries of any value that
- * became a list.
+ * How many times rejected values are converted to the schema's notation and validated again. The first round may turn a
+ * value into a list, so a second round converts that list's entries.
  */
 const RESPELL_ROUNDS = 2;
 
-/**
- * Advice is computed for at most this many problems. The limit is higher than the number of problems that are ever
- * displayed.
- */
+/** Only this many problems get advice on how to fix them. Fewer problems than this are ever displayed. */
 const ADVISED_MAX = 200;
 
-/** Validates `values`, and converts other notations in place. `written` holds the values before variable expansion. */
+/**
+ * Validates `values`. If a value uses a notation from Go, Helm or an env file, converts it in place to the schema's
+ * notation. `written` holds the values before variable expansion.
+ */
 export function checkValues(values: unknown, written: unknown): ConfigFile | Problem[] {
   for (let round = 0; ; round++) {
     const { data, error } = configSchema.safeParse(values, { reportInput: true });

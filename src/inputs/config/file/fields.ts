@@ -14,8 +14,8 @@ export interface Field {
 }
 
 /**
- * The JSON Schema of the whole file. It is built on first use, because a file that already uses the schema's notation
- * never needs it.
+ * The JSON Schema of the whole configuration file. It is built on first use, because loading a file does not need it if
+ * the file is valid as written.
  */
 let root: Field | undefined;
 

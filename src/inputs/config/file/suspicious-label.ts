@@ -108,7 +108,10 @@ function unnest(written: string, { env, causes }: Inquiry): string {
   return text;
 }
 
-/** Removes stray text, and turns every placeholder into a variable. `subject` names the text in messages. */
+/**
+ * Removes text that does not belong in a cluster label (STRAY), and turns every placeholder into a variable. `subject`
+ * is what the warning calls `text`.
+ */
 function repair(text: string, subject: string, { owner, causes }: Inquiry): string {
   let repaired = text;
   const replace = (pattern: RegExp, what: string, by: (found: string) => string) => {

@@ -68,8 +68,8 @@ function nearest(wanted: string, known: readonly string[], editsMax: number): st
 }
 
 /**
- * Finds the nearest setting with the name `wanted`, first under `parent` and then under its ancestors. A name also
- * matches with its parent's name as a prefix, so `log.level` and `logLevel` both work.
+ * Finds the nearest setting with the name `wanted`, first under `parent` and then under its ancestors. `wanted` may
+ * also be two names joined together: `log.level` and `logLevel` both find the setting `level` under `log`.
  */
 function findElsewhere(wanted: string, parent: Path): Path | undefined {
   // A file has either `fences` or `gateway`, so inside one of them never suggest the other. Never suggest `local`

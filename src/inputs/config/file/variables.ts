@@ -13,8 +13,9 @@ const EXPANDED_MAX_CHARACTERS = 65_536;
 const DEPTH_MAX = 32;
 
 /**
- * Matches `${NAME:-}`. If `stage` has this form and the variable is empty, the stage counts as unset. This is needed
- * because any non-empty default would pin the fence to that stage.
+ * Matches `${NAME:-}`. If `stage` has this form and the variable is empty, the stage counts as unset. This lets a file
+ * make the stage optional. A default such as `${NAME:-observe}` cannot do that, because it would pin the fence to
+ * `observe`.
  */
 const OPTIONAL_VARIABLE = /^\$\{\w+:-\}$/;
 

@@ -38,7 +38,8 @@ export function parseKeyFile(content: Uint8Array): readonly KeyReadings[] | stri
   if (text === undefined || CONTROL.test(text))
     return `it is not text, and a raw key has 16, 24 or 32 bytes, not ${content.length}`;
   const keys = parseText(text);
-  // xxd and od print one key across two lines, so also try the whole text as a single key.
+  // A file normally has one key per line, but xxd and od split a key across two lines. So also try to read the whole
+  // file as one key.
   const whole = keysAmong([fromHex(text), rawLine(text)]);
   if (typeof keys === 'string') return whole.length > 0 && !isBrokenText(text) ? [whole] : keys;
   return keys.map((readings, i) => (i === 0 ? keysAmong([...readings, ...whole]) : readings));

@@ -14,14 +14,17 @@ import { sameBytes } from '../../../core/protocol/label.ts';
 const WATCH_INTERVAL_MS = 2_000;
 
 /**
- * Caches the last valid value that was loaded from each list of files. A gateway's fences share this cache, because a
- * new fence may start while a file is broken. The cache stays small, because only the configuration file can specify
- * files.
+ * Caches the last valid value that was loaded from each list of files. A gateway's fences share this cache, so that a
+ * new fence can start even while a file is broken. The cache stays small, because every list of files comes from the
+ * configuration file.
  */
 export type LastGoodFiles = Map<string, object>;
 
 interface WatchedFilesOptions<T> {
-  /** If both `files` and `lastGood` are set, files that are broken at startup fall back to their last valid value. */
+  /**
+   * If the files are broken at startup, the last valid value from `lastGood` is used instead. This works only if both
+   * `files` and `lastGood` are set.
+   */
   readonly files?: readonly string[];
   readonly lastGood?: LastGoodFiles | undefined;
   /** The setting that specifies the files. It is reported in a FileError. */

@@ -10,7 +10,7 @@ import { qualifiedName } from '../survey.ts';
 import type { NetworkNamespaces } from './network-namespaces.ts';
 
 export interface PreviousPods {
-  /** The local pods that the previous gateway stored in the pod file. */
+  /** The pods on this node that the previous gateway cached on disk. */
   readonly pods: readonly Pod[];
   /** Removes a gateway's rules from the network namespace at the path `file`. Resolves with whether there were any. */
   removeRules(file: string): Promise<boolean>;

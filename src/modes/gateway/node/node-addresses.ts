@@ -37,8 +37,8 @@ interface NodeAddressesOptions {
   /** Called when an address was found. */
   onChange(): void;
   /**
-   * Called with a one-line reason when the results cannot be read or the reason changes, and with undefined on
-   * recovery.
+   * Called with a one-line reason when reading the CNI results starts to fail, and again whenever the reason changes.
+   * Called with undefined once reading works again.
    */
   onProblem(why: string | undefined): void;
 }

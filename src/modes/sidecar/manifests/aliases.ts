@@ -18,7 +18,10 @@ import {
   startOf,
 } from './source.ts';
 
-/** Replaces an alias with a copy of its value if the alias, or the node that it refers to, lies on one of `paths`. */
+/**
+ * Replaces aliases with copies of their values. An alias is replaced if one of `paths` leads to or through the alias,
+ * or the node that it refers to.
+ */
 export function copyAliases({ text, document }: Source, paths: readonly Path[]): Splice[] {
   const touched = new Set(paths.flatMap((path) => nodesOnPath(document, path)));
   const splices: Splice[] = [];

@@ -76,9 +76,10 @@ function identify(
 }
 
 /**
- * Returns the label selectors with which fences find this member's pods. If the ring's name is derived from pod labels,
- * a selector on those labels is preferred, because it also matches members that are not in the input. Otherwise, or if
- * it would also match a workload outside the ring (`others`), the selector of the member's own workload is used.
+ * Returns the label selectors that fences use to find this member's pods. If the ring's name is derived from pod
+ * labels, the result selects those labels. Such a selector also matches members that are not in the input. But it must
+ * not match a workload outside the ring (`others`). In all other cases, the result is the selector of the member's own
+ * workload.
  */
 function selectorsFor(member: MemberWorkload, others: readonly Workload[]): string[] {
   const { target, object } = member;
@@ -120,8 +121,8 @@ function matchesLabels(labels: Fields, { namespace }: KubernetesObject, { object
 }
 
 /**
- * Returns the Service that an earlier run of `ringfence inject` found, if that Service is missing from the current
- * input.
+ * An earlier run of `ringfence inject` may have configured the fences to find members through a Service. Returns that
+ * Service's name if the Service is missing from the current input.
  */
 function earlierService(ring: readonly MemberWorkload[], services: readonly KubernetesObject[]): string | undefined {
   return ring

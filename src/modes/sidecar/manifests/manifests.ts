@@ -27,12 +27,12 @@ export interface ManifestFile {
 export interface WorkloadOutcome {
   readonly workload: Workload;
   readonly action: 'injected' | 'updated' | 'unchanged' | 'removed' | 'untouched' | 'unfit';
-  /** The workload's pod or pod template in the output. */
+  /** The workload's pod or pod template, as it appears in the rewritten manifest. */
   readonly pod: unknown;
   readonly sidecar?: Patched;
   /**
-   * The reason for the action. It has no subject ("has no injected sidecar"), because it is printed after the
-   * workload's name. So is each warning.
+   * The reason for the action, such as "has no injected sidecar". The reason and each warning are printed after the
+   * workload's name, so they have no subject.
    */
   readonly why?: string | undefined;
   readonly warnings?: readonly string[];

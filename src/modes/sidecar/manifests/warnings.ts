@@ -1,6 +1,6 @@
 /**
- * Warnings that depend on the whole input instead of a single pod. A warning has no subject ("has annotations
- * that..."), because it is printed after the workload's name.
+ * Warnings that depend on the whole input instead of a single pod. Most are printed after the workload's name, so their
+ * text starts with a verb, as in "has annotations that...".
  */
 
 import { STAGES } from '../../../core/policy/stage.ts';
@@ -66,8 +66,8 @@ const OPERATOR_KINDS = [
 ];
 
 /**
- * Warns about objects that appear to gossip but get no sidecar. These warnings are complete sentences, because not
- * every such object is a workload.
+ * Warns about objects that appear to gossip but get no sidecar. Not all of these objects are workloads, so the caller
+ * cannot prefix a workload's name. Each warning therefore names its object itself.
  */
 export function missedMembers(workloads: readonly Workload[], objects: readonly KubernetesObject[]): string[] {
   const custom = objects
@@ -182,9 +182,9 @@ function stageJump({ original, target: { values } }: Workload): string | undefin
 }
 
 /**
- * Warns if the new sidecar lacks a `sends`, `takes`, `wire` or `transport` setting that the existing sidecar has. These
- * settings declare which traffic carries a cluster label, and which transport the app uses. They can get lost if an
- * earlier run of `ringfence inject` read them from a Namespace that is missing from the current input.
+ * Warns if the new sidecar would lose the existing sidecar's `sends`, `takes`, `wire` or `transport` setting. These
+ * settings declare which traffic carries a cluster label, and which transport the app uses. For example, an earlier run
+ * of `ringfence inject` may have read a setting from a Namespace that is missing from the current input.
  */
 function lostLabelModes({ original }: Workload, pod: unknown): string | undefined {
   const [before, after] = [original, pod].map((one) => configuredFences(one)[0]);
@@ -210,8 +210,8 @@ function changedClusterLabel({ original }: Workload, pod: unknown): string | und
 const CLUSTER_LABEL_PATTERN = /^(?: *cluster_label: +|--?(?:memberlist\.cluster-|cluster\.)label=)["']?([^\s"'#]+)/m;
 
 /**
- * Warns if the app sets a cluster label of its own. The injector does not give that label to the fence automatically,
- * because the running pods may have been started without the label.
+ * Warns if the app sets a cluster label of its own. The injector does not copy that label into the fence's
+ * configuration, because the running pods may have been started without the label.
  */
 function appClusterLabel(
   workload: Workload,

@@ -13,12 +13,12 @@ const DISCARD_PORT = 9;
 const TO_RULES = sockaddr(parseAddress(LOOPBACK[4]) as Uint8Array, DISCARD_PORT);
 
 export interface HoldChannel {
-  /** Sends a command, and returns whether the rules acknowledged it. */
+  /** Sends a command to the nftables rules, and returns whether they acknowledged it. */
   give(order: number, number?: number): boolean;
   /**
-   * Sends a command about a member, as a datagram addressed to that member. Call this only after `give` has returned
-   * true, which proves that the installed nftables rules include the kernel fallback. Rules without the kernel fallback
-   * would mistake the datagram for gossip, and redirect it to the fence.
+   * Sends the nftables rules a command that concerns one member. The command is a datagram addressed to that member.
+   * Call this method only after the method `give` has returned true, which proves that the installed rules include the
+   * kernel fallback. Other rules would mistake the datagram for gossip, and redirect it to the fence.
    */
   giveAbout(order: number, address: string): boolean;
   /** Reads a number that is stored in the kernel. Returns 0 if it was never written. */
@@ -41,8 +41,8 @@ export function openHoldChannel(calls: Syscalls, port: number, families: readonl
   };
   try {
     const toRules = open(4, calls.marks.toRules);
-    // Commands about a member are addressed to that member, so they need the `toFence` mark in order to be routed to
-    // lo.
+    // A command that concerns a member is sent to that member's address. These sockets set the packet mark `toFence`,
+    // so that the kernel routes such a command to the loopback interface.
     const aboutMembers = new Map(families.map((family) => [family, open(family, calls.marks.toFence)]));
     const renewal = encodeOrder(port, ORDER.renew);
     const isTaken = (fd: number, message: Buffer, to: Uint8Array): boolean =>

@@ -2,12 +2,12 @@
  * The nftables rules of the kernel path (docs/design/kernel-path.md), which lets TCP connections between members bypass
  * a running fence. The fence opens and closes the path (kernel-path.ts).
  *
- * The rules verify each connection by its handshake. The peer's SYN or SYN-ACK must carry a DSCP mark, and its TCP
- * window must equal the tag, a number derived from the ring's name (protocol/ring-tag.ts). The peer's rules add the
- * mark and the tag only to packets for members of the peer's ring.
+ * The rules verify each connection by its handshake. The peer's SYN or SYN-ACK must carry a DSCP mark and a tag. The
+ * tag is a number derived from the ring's name (protocol/ring-tag.ts), and is sent as the TCP window size. The peer's
+ * rules add the mark and the tag only to packets that are addressed to members of the peer's ring.
  *
- * The sender's rules tag a SYN only if it took the kernel path. So a connection that goes through the sender's fence
- * also goes through the receiver's fence.
+ * The sender's rules add the tag to a SYN only if that SYN bypassed the sender's fence. So a connection that goes
+ * through the sender's fence also goes through the receiver's fence.
  */
 import { kernelPathTagOf } from '../../../core/protocol/ring-tag.ts';
 import { ANY_DSCP, DSCP } from './mark-rules.ts';
@@ -26,9 +26,9 @@ import {
 } from './rule-parts.ts';
 
 /**
- * Returns the nftables sets of the kernel path. The rules for the fence's commands (order-rules.ts) refer to these sets
- * even if the path is unavailable. The set `tagged` contains a member if its last SYN-ACK showed that its kernel path
- * is open.
+ * Returns the nftables sets of the kernel path. The sets are needed even if the path is unavailable, because the rules
+ * in order-rules.ts, which execute commands from the fence, refer to them. The set `tagged` holds the members whose
+ * last SYN-ACK showed that their kernel path is open.
  */
 export function kernelPathSets(port: number): readonly string[] {
   return [
@@ -39,7 +39,9 @@ export function kernelPathSets(port: number): readonly string[] {
 
 export interface KernelPathRules {
   readonly chains: readonly string[];
-  /** The rules for the app's outbound segments, and for packets from the network. */
+  /**
+   * `output` holds the rules for the app's outbound TCP segments. `input` holds the rules for packets from the network.
+   */
   readonly output: readonly string[];
   readonly input: readonly string[];
 }
@@ -59,9 +61,9 @@ export function kernelPathRules({ port, gossipPorts, ringTag }: HeldFence, sends
       `numgen inc mod ${SAMPLE_EVERY} 0 return`,
       ...FAMILIES.map(({ ip, v }) => `${ip} daddr @members${v}_${port} ${ip} daddr @tagged${v}_${port} ${pass}`),
     ]),
-    // Lets an inbound connection from a member bypass the fence. Nothing then adds or strips the cluster label, so the
-    // two apps must agree: both set the label themselves, or neither does. The DSCP mark on the SYN shows whether the
-    // peer's app sets it.
+    // This chain lets an inbound connection from a member bypass the fence. No fence then adds or strips the cluster
+    // label, so either both apps must set the label themselves, or neither. The DSCP mark on the SYN shows whether the
+    // peer's app sets the label.
     chain(`kernel_in_${port}`, [
       ...fromMember(DSCP.plain, pathTag, () => `${FACT} @unlabelled_${port} ${pass}`),
       ...fromMember(DSCP.labelled, pathTag, () => `${FACT} != @unlabelled_${port} ${pass}`),
@@ -70,12 +72,13 @@ export function kernelPathRules({ port, gossipPorts, ringTag }: HeldFence, sends
       `${FACT} != @kernel_path_${port} ct mark != ${kernelPathMark(port)} return`,
       ...fromMember(ANY_DSCP, pathTag, (ip, v) => `update @tagged${v}_${port} { ${ip} saddr } return`),
       ...FAMILIES.map(({ ip, v }) => `delete @tagged${v}_${port} { ${ip} saddr }`),
-      // A SYN-ACK with the plain ring tag comes from a member that has just closed its kernel path. Let this last
-      // connection through, because a reset would delay gossip to that member by a second each time its path closes.
+      // If the SYN-ACK's TCP window holds `ringTag` instead of `pathTag`, the member has just closed its kernel path.
+      // Let this last connection through. A reset would delay gossip to that member by a second each time its path
+      // closes.
       ...fromMember(ANY_DSCP, ringTag, () => 'return'),
-      // The SYN bypassed the fence, but the SYN-ACK does not identify a member, so the address may have been
-      // reassigned. Reject the SYN-ACK. The app never sees it and retransmits its SYN, which now goes to the fence
-      // because the address was removed from `tagged`.
+      // The SYN bypassed the fence, but the SYN-ACK does not prove that its sender is a member. The address may have
+      // been reassigned, so reject the SYN-ACK. The app never sees the SYN-ACK, and retransmits its SYN. A rule above
+      // has removed the address from the set `tagged`, so the new SYN goes to the fence.
       `${isOnPath} reject with tcp reset`,
     ]),
     chain(`kernel_pass_${port}`, [

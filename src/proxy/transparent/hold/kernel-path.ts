@@ -12,18 +12,21 @@ const RENEW_EVERY_MS = KERNEL_PATH_MS / 2;
  */
 export const COUNT_EVERY_MS = 5_000;
 
-/** Returns a function that the caller must call several times a second, passing whether the path should be open. */
+/**
+ * Returns a function that opens or closes the kernel path, according to `isWanted`. The caller must call it several
+ * times a second.
+ */
 export function driveKernelPath(
   channel: HoldChannel,
   onPassed: (connections: number) => void,
 ): (isWanted: boolean, nowMs: number) => void {
-  /** Undefined while the path is closed. */
+  /** Undefined while the kernel path is closed. */
   let open: { renewedMs: number; countedMs: number; count: number } | undefined;
 
   /**
-   * Reports the connections that have bypassed the fence since the kernel's counter was at `before`, and returns the
-   * value to pass next time. That value is one higher than the reading, because the command that reads the counter also
-   * increments it. A reading below `before` means that the rules were reinstalled, and nothing is reported.
+   * Reports how many connections have bypassed the fence since the kernel's counter was at `before`. If the counter is
+   * now lower, the rules were reinstalled, and nothing is reported. Returns the value to pass as `before` next time.
+   * The command that reads the counter also increments it, so this value is the reading plus one.
    */
   const takeCount = (before: number): number => {
     channel.give(ORDER.countInKernel);

@@ -1,7 +1,8 @@
 /**
- * The kernel fallback (rules.ts) forwards gossip while the fence is down, so it needs a copy of the fence's flags
- * (FACTS) and member list. This file keeps that copy up to date. It also finds members from which no DSCP marks arrive.
- * It works in small steps, one each time the fence renews its lease (lease.ts).
+ * The kernel fallback (rules.ts) forwards gossip while the fence is down. It needs a copy of the member list, and
+ * on/off flags (FACTS) that describe how the fence behaves. This file keeps both up to date. It also finds members from
+ * which no DSCP marks arrive. It does a small step of this work each time the fence tells the kernel that it is still
+ * running (lease.ts).
  */
 import { wireLabelMode } from '../../../core/policy/stage.ts';
 import type { FenceRules, HoldSettings } from '../../contract.ts';
@@ -9,19 +10,20 @@ import type { HoldChannel } from './channel.ts';
 import { type Fact, factOrder, ORDER } from './messages.ts';
 
 /**
- * The maximum number of member changes that one step sends to the kernel. A gateway's fences share a thread, so one
- * step of every fence must together take much less time than a lease lasts (LEASE_MS).
+ * The maximum number of member changes that one call to `step` sends to the kernel. A gateway's fences share a thread,
+ * and each must renew its lease (lease.ts) within LEASE_MS. So calling `step` once for every fence must take much less
+ * time than that.
  */
 export const CHANGES_PER_STEP = 128;
 /**
- * The number of steps in a round (about 20 s). Each round resends everything, and checks the members' DSCP marks. The
- * kernel forgets a member after 15 minutes.
+ * How many calls to `step` make up one round, which takes about 20 s. During each round, the fence resends all flags
+ * and members to the kernel, and checks the members' DSCP marks. The kernel forgets a member after 15 minutes.
  */
 export const STEPS_PER_ROUND = 100;
 
 export interface KernelSync {
   step(rules: FenceRules): void;
-  /** Call this when the kernel has lost its state. The next steps then resend everything. */
+  /** Call this when the kernel has lost its state. The following calls to `step` then resend all flags and members. */
   forget(): void;
 }
 
@@ -60,8 +62,8 @@ export function createKernelSync(
   };
   const beginRound = () => {
     const twice = unmarkedBefore && round.unmarked.filter((address) => unmarkedBefore?.has(address));
-    // Keep this round's list of members without DSCP marks, to compare it with the next round's. Discard it at
-    // `observe`, where members send no marks anyway.
+    // Remember which members sent no DSCP marks during this pass through the member list, to compare with the next
+    // pass. At `observe`, members send no marks anyway, so remember nothing.
     unmarkedBefore = round.steps > 0 && sentRules?.policy.stage !== 'observe' ? new Set(round.unmarked) : undefined;
     if (twice !== undefined && twice.join() !== reported) onUnmarked(twice);
     reported = twice?.join();
@@ -74,8 +76,8 @@ export function createKernelSync(
       if (order !== undefined && !channel.giveAbout(order, address)) round.unmarked.push(address);
     }
     if (++round.steps < STEPS_PER_ROUND) return;
-    // Resend the flags in every round, because during a gateway update the old gateway process may have overwritten
-    // them.
+    // During a gateway update, the old gateway process may overwrite the kernel fallback's flags. So resend the flags
+    // after every pass through the member list.
     sendFacts(rules);
     beginRound();
   };
@@ -100,9 +102,9 @@ export function createKernelSync(
 }
 
 /**
- * Returns the values of the kernel fallback's flags, in the order in which they must be sent. `observing`, which passes
- * all traffic, comes last. So when a fence leaves `observe`, the rules that pass members are active before that flag is
- * cleared.
+ * Returns the values of the kernel fallback's flags, in the order in which they must be sent. The flag `observing` lets
+ * all traffic pass, and is sent last. When a fence leaves `observe`, the rules that let members pass are therefore
+ * active before `observing` is cleared.
  */
 function factsOf(
   { policy }: FenceRules,
@@ -112,15 +114,16 @@ function factsOf(
   const { stage, sends, takes, wire, appLabel, takesAny, isLabelShared } = policy;
   const { whenDown, dscpMarks, opensAtObserve } = settings;
   const translates = stage !== 'observe' && (wireLabelMode(stage, wire) !== sends || appLabel !== undefined);
-  // Whether the kernel may pass gossip while the fence is down. The kernel cannot add or strip the cluster label, so if
-  // the fence does that (`translates`), frames would arrive with a missing or unexpected label and be lost. The
-  // exception is an app that sends no label, because DSCP marks can signal its peers to omit the label too.
+  // Whether the kernel may pass gossip while the fence is down. `translates` means that the fence adds or strips the
+  // cluster label. The kernel cannot do that, so frames would arrive with a missing or unexpected label and be lost.
+  // The exception is an app that sends no label. In that case, DSCP marks can tell the app's peers to omit the label
+  // too.
   const canPass = !translates || (sends === 'none' && dscpMarks);
   const holds = stage !== 'observe' && whenDown !== 'closed' && canPass;
   const sendsMarks = holds && dscpMarks;
   const lacksLabel = sendsMarks && sends === 'none';
-  // Whether the app verifies the cluster label itself, and so rejects a foreign process that takes over a member's
-  // address. If so, the kernel fallback can trust members' addresses by default (`trusting`).
+  // Whether the app verifies the cluster label itself. Such an app rejects a foreign process that takes over a member's
+  // address. The kernel fallback can then trust members' addresses by default, which sets the flag `trusting`.
   const appRefuses = takes === 'own' && !takesAny && !isLabelShared;
   return [
     ['trusting', whenDown !== 'closed' && (whenDown !== undefined || appRefuses)],

@@ -25,8 +25,8 @@ export const RENEW_EVERY_MS = 200;
  */
 export const STEADY_MS = 3_000;
 /**
- * A fence that stalls repeatedly does not renew its lease (see STEADY_MS). It reports the ongoing period without a
- * lease at this interval.
+ * A fence that stalls repeatedly does not renew its lease (see STEADY_MS). While that lasts, the fence reports at this
+ * interval that it has been without a lease.
  */
 const REPORT_EVERY_MS = 10_000;
 /**
@@ -74,7 +74,10 @@ export interface LeaseOptions {
   /** Called at each renewal, with whether the installed rules include the kernel fallback. */
   onRules(haveHold: boolean): void;
   onAbsence(absence: Absence): void;
-  /** Receives the addresses of members from which no DSCP marks have arrived, whenever that list changes. */
+  /**
+   * Fences set a DSCP mark on their gossip. This callback receives the addresses of the members from which no marked
+   * gossip has arrived. It is called whenever that list changes.
+   */
   onUnmarked(addresses: readonly string[]): void;
 }
 
@@ -86,18 +89,19 @@ export function keepLease(options: LeaseOptions): () => void {
   const sync = createKernelSync(channel, options.settings, options.onUnmarked);
   let tickMs = now();
   let lateMs = Number.NEGATIVE_INFINITY;
-  /** When this process last renewed the lease, or last reported an absence. */
+  /** When this process last renewed the lease, or last reported a period without a lease. */
   let accountedMs: number | undefined;
   let hasLapsed = true;
 
   /**
-   * Sends a command that the nftables rules acknowledge only if their `greeted` flag is set. Newly installed rules lack
-   * that flag, so on failure this sets it and retries. Returns false if the rules lack the kernel fallback.
+   * Sends a command to the nftables rules. The rules acknowledge it only if a fence has set their `greeted` flag, which
+   * is unset in newly installed rules. So if the command fails, this function sets the flag and retries. Returns false
+   * if the rules do not include the kernel fallback.
    */
   const giveGreeted = (order: number, number?: number): boolean => {
     if (channel.give(order, number)) return true;
     if (!channel.give(factOrder('greeted', true))) return false;
-    // This process has not used these rules before, so resend the flags and members.
+    // This process has not used these rules before, so send them the kernel fallback's flags and member list again.
     sync.forget();
     return channel.give(order, number);
   };
@@ -105,8 +109,9 @@ export function keepLease(options: LeaseOptions): () => void {
     const nowMs = now();
     if (nowMs - tickMs > LEASE_MS) lateMs = nowMs;
     tickMs = nowMs;
-    // A starting fence needs the lease, because it learns its stage from frames that could otherwise bypass it. Until
-    // it has a stage, the kernel keeps the flags and members that the previous process set.
+    // A starting fence learns its stage from frames, and without the lease those frames could bypass it. So a starting
+    // fence renews the lease even after a stall. Until the fence has a stage, the kernel fallback keeps the flags and
+    // the member list from the previous process.
     const isSteady = (nowMs - lateMs >= STEADY_MS || rules().starting) && !options.isBlocked();
     hasLapsed ||= !isSteady || lateMs === nowMs;
     const aheadMs = wallAheadMs(options);
@@ -138,8 +143,9 @@ function secondsOf(ms: number): number {
 }
 
 /**
- * Returns the absence (the period without a lease) that has just ended. Returns undefined if no fence has run before,
- * or if this process has just taken over from another and the kernel fallback handled no frames in between.
+ * Returns the latest period during which the fence had no lease, up to `nowMs`. Returns undefined in two cases:
+ * - No fence has run before.
+ * - This process has just taken over from another, and the kernel fallback handled no frames in between.
  */
 function readAbsence(
   channel: HoldChannel,
@@ -155,12 +161,15 @@ function readAbsence(
   return sinceMs === 0 || isHandover ? undefined : { endMs: nowMs, ms: Math.max(0, nowMs - sinceMs), passed, dropped };
 }
 
-/** Returns how much a kernel counter has increased since this process or an earlier one last read it. */
+/**
+ * Returns how much a kernel counter has increased since it was last read. The last read may have been by a previous
+ * process.
+ */
 function takeCount(channel: HoldChannel, order: number, note: Note): number {
   channel.give(order);
   const before = channel.read(note);
   const count = channel.read('count');
-  // The command that reads the counter also increments it.
+  // Reading the counter also increments it, so store `count + 1` as the baseline for the next read.
   channel.give(writeOrder(note), count + 1);
   return (count - before) >>> 0;
 }

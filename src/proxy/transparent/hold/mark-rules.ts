@@ -2,19 +2,20 @@
  * The nftables rules that write and read DSCP marks. The kernel fallback (rules.ts), which forwards gossip while the
  * fence is down, uses these marks for two purposes.
  *
- * First, they reveal a reassigned address. The rules put a mark on datagrams, SYNs and SYN-ACKs to members. If an
- * address has sent marks and then stops, the kernel concludes that another process (a "new owner") has taken over the
- * address. That needs no lookup.
+ * First, the marks reveal a reassigned address. The rules mark the datagrams, SYNs and SYN-ACKs that go to members. If
+ * an address has sent marks and then stops, the kernel concludes that another process has taken over the address. The
+ * code calls that process a "new owner". The kernel needs no lookup to detect one.
  *
- * Second, a mark can signal that the sender's fence is down and the sender's app cannot set the cluster label. The
- * peers' fences would add the label, so the peers bypass their own fences and talk to that member directly. Until a
- * peer has seen the signal, its first datagram is lost, or its first connection waits for the fence.
+ * Second, a mark can signal that the sender's fence is down and the sender's app cannot set the cluster label. That app
+ * needs unlabelled gossip, but the peers' fences would add the label. So the peers bypass their own fences and talk to
+ * that member directly. If a peer has not seen the signal yet, its first datagram is lost, or its first connection
+ * waits for the fence.
  *
- * While this fence is down, the rules mistake a member that has stopped sending marks for a new owner. That includes
- * two less obvious cases:
- * - The member stopped sending marks earlier, but has sent nothing to this app since. In a quiet ring of 1,000 members,
- *   that can last 15 minutes.
- * - The member's stage was lowered to `observe`, and the member has received nothing from this app for a minute.
+ * While the local fence is down, the rules mistake a member that has stopped sending marks for a new owner. That
+ * includes two less obvious cases:
+ * - The member stopped sending marks earlier, but has sent nothing to the local app since. In a quiet ring of 1,000
+ *   members, such a silence can last 15 minutes.
+ * - The member's stage was lowered to `observe`, and the member has received nothing from the local app for a minute.
  */
 import { kernelPathTagOf } from '../../../core/protocol/ring-tag.ts';
 import { markText } from '../kernel/layout.ts';
@@ -48,8 +49,8 @@ export const DSCP = {
   /** The sender's fence is down, and its app cannot set the label. */
   away: '0x2f',
   /**
-   * The sender's fence forwarded the packet although its lease has expired, for example after a stall. The receiver
-   * must not conclude that the sender's fence has recovered.
+   * A running fence keeps renewing a lease in the kernel. The sender's fence let its lease expire, for example during a
+   * stall, but still forwarded this packet. The receiver must not conclude that the sender's fence has recovered.
    */
   late: '0x0f',
 } as const;
@@ -59,14 +60,15 @@ export function markReadingChains({ port, failOpen }: HeldFence): readonly strin
   const is = (fact: string) => `${FACT} @${fact}_${port}`;
   const ofFamily = ({ ip, v }: Family) => {
     const note = (verb: string, name: string) => `${verb} @${name}${v}_${port} { ${ip} saddr }`;
-    // Drops the handshake of a connection that bypasses the fence, if the address used to send DSCP marks and so may
-    // have been reassigned. Also clears the conntrack mark, so that no later SYN-ACK can complete the connection.
+    // This rule sees packets without a DSCP mark. If their source address sent marks earlier, the address may have been
+    // reassigned. The rule then drops the handshake of a connection that bypasses the fence. It also clears the
+    // conntrack mark, so that no later SYN-ACK can complete the connection.
     const newOwner = `ct mark ${heldMark(port)} ${is('holding')} ${ip} saddr @marking${v}_${port} ct mark set 0x0 drop`;
     return [
       chain(`marked${v}_${port}`, [
-        // `needing_marks` lists the members that must keep receiving DSCP marks if the local fence is lowered to
-        // `observe`. It then sends them `plain`. So receiving `plain` must not add the sender to the set, or two fences
-        // at `observe` would keep each other marking forever.
+        // If the local fence is lowered to `observe`, it keeps sending the mark `DSCP.plain` to the members in
+        // `needing_marks`. So a packet with that mark must not add its sender to the set. Otherwise two fences at
+        // `observe` would send marks to each other forever.
         `${ip} dscp ${DSCP.plain} ${note('delete', 'needing_marks')}`,
         `${ip} dscp != ${DSCP.plain} ${note('update', 'needing_marks')}`,
         // The sender's app sets the cluster label, and the local app cannot. The two apps cannot talk directly, so
@@ -77,7 +79,7 @@ export function markReadingChains({ port, failOpen }: HeldFence): readonly strin
         `${ip} dscp != ${DSCP.late} ${note('delete', 'away_peers')}`,
       ]),
       // A packet from a member's address has no DSCP mark. Either the address was reassigned, or that member has
-      // stopped sending marks. The rules cannot determine which without a running fence.
+      // stopped sending marks. The rules need a running fence to tell these two cases apart.
       chain(`unmarked${v}_${port}`, [
         note('delete', 'away_peers'),
         note('delete', 'needing_marks'),
@@ -103,9 +105,9 @@ export function markReadingChains({ port, failOpen }: HeldFence): readonly strin
 
 /**
  * Returns the rules that write a tag into the TCP window field of a handshake. The tag is a number that identifies the
- * ring (protocol/ring-tag.ts). The kernel path, on which connections bypass a running fence, has a tag of its own. A
- * SYN-ACK gets the path's tag while the path is open, and otherwise the ring's tag. A SYN gets the path's tag if it
- * took the path.
+ * ring (protocol/ring-tag.ts). A second tag stands for the kernel path, on which connections bypass a running fence. A
+ * SYN-ACK gets the second tag while the kernel path is enabled, and the ring's tag otherwise. A SYN gets the second tag
+ * if its connection uses the kernel path.
  */
 function tagRules(port: number, ringTag: number): readonly string[] {
   const announce = (tag: number) => `tcp window > ${tag} tcp window set ${tag}`;
@@ -133,8 +135,8 @@ export function markingChains({ fences, uid, sendsDscp, marks }: HoldOptions): r
         `${FACT} != @lease_${port} tcp flags ack ${ip} dscp set ${DSCP.away} return`,
         `meta skuid ${uid} return`,
         `meta mark ${markText(marks.asPeer)}-${markText(marks.fence)} return`,
-        // Skip TCP connections that do not bypass the fence. This catches the SYN-ACKs of the fence's own listener,
-        // which the kernel sends without a uid, so that the uid rule above misses them.
+        // For TCP, only connections that bypass the fence continue past this rule. The kernel sends the SYN-ACKs of the
+        // fence's own listener without a uid. The uid rule above therefore misses them, and this rule catches them.
         `meta l4proto tcp ct mark != ${heldMark(port)} return`,
         `${ip} dscp set ${DSCP.direct} ${FACT} != @lease_${port} ${ip} dscp set ${DSCP.away}`,
       ]),

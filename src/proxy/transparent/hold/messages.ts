@@ -21,72 +21,86 @@ export const NUMBER_BITS = 32;
 export const MESSAGE_BYTES = NUMBER_AT + NUMBER_BITS;
 
 /**
- * A self-test datagram (kernel/self-test.ts) starts with "selftest" in ASCII, followed by MAGIC. A self-test without
- * MAGIC comes from an earlier Ringfence release, which does not renew a lease (lease.ts).
+ * A self-test datagram (kernel/self-test.ts) starts with "selftest" in ASCII, followed by MAGIC. If MAGIC is missing,
+ * the datagram comes from an earlier Ringfence release. Such a release does not renew the lease that tells the kernel
+ * that the fence is running (lease.ts).
  */
 export const SELF_TEST_START = '0x73656c6674657374';
 export const SELF_TEST_MAGIC_AT = 8;
 
 /**
- * How long the kernel treats the fence as running after each renewal of its lease (lease.ts). Serf retries a failed
- * ping indirectly and over TCP after 500 ms, and the lease is shorter than that.
+ * A fence shows the kernel that it is running by renewing a lease (lease.ts). Each renewal lasts this long. The
+ * duration is below 500 ms, after which Serf retries a failed ping indirectly and over TCP.
  */
 export const LEASE_MS = 450;
 
 /**
- * The kernel path lets connections between members bypass a running fence. It must not outlive the process, so it
- * closes automatically this long after the fence last opened it.
+ * The kernel path lets connections between members bypass a running fence. The path must not stay open after the
+ * fence's process has exited. So it closes automatically this long after the fence last opened it.
  */
 export const KERNEL_PATH_MS = 2_000;
-/** While the kernel path is open, one in this many of the app's connections still goes through the fence. */
+/**
+ * While the kernel path is open, connections between members bypass the fence. One in this many of the app's
+ * connections still goes through the fence.
+ */
 export const SAMPLE_EVERY = 16;
 
 export const ORDER = {
   /**
-   * Renews the lease. The rules acknowledge this command only if the `greeted` flag is set. That flag is missing after
-   * the rules were reinstalled or used by an earlier Ringfence release, so an unacknowledged renewal tells the fence to
-   * resend its flags and members.
+   * Renews the lease, which tells the kernel that the fence is running. The rules acknowledge this command only if the
+   * `greeted` flag is set. The flag is off after the rules have been reinstalled, or after an earlier Ringfence release
+   * has used them. So if a renewal is not acknowledged, the fence resends its flags and members.
    */
   renew: 1,
   /**
-   * Adds a member. The fence sends this command and the next two to the member's address. The rules always add the
-   * member, but acknowledge the command only if DSCP marks have arrived from that address.
+   * Adds a member. The fence identifies the member by sending the datagram to the member's address, as it also does for
+   * `removeMember` and `doubtMember`. The rules always add the member, but acknowledge the command only if DSCP marks
+   * have arrived from that address.
    */
   addMember: 2,
   removeMember: 3,
   /**
-   * Reports that a member no longer replies to pings for its name. The rules keep the member only if it has sent DSCP
-   * marks, because they can then detect a reassigned address by the missing marks. They acknowledge this command like
-   * `addMember`.
+   * Reports that a member no longer replies to pings for its name. The rules then remove the member, unless it has sent
+   * DSCP marks. Such a member is safe to keep: if another pod takes over its address, the rules notice that the marks
+   * are missing. The rules acknowledge this command in the same way as `addMember`.
    */
   doubtMember: 4,
   /**
-   * These two commands copy a kernel counter into the stored number `count` (NOTES), where the fence can read it. The
-   * counters are the frames that the rules passed, and dropped, while the fence was down.
+   * The rules count the frames that they pass and drop while the fence is down. Each of these two commands copies one
+   * of those counters to `count` (see NOTES), where the fence can read it.
    */
   countPassed: 5,
   countDropped: 6,
-  /** Like `renew`, but also stores the command's number as `lastRenewal` (NOTES), which saves a datagram. */
+  /**
+   * Like `renew`, but also stores the command's number in `lastRenewal` (see NOTES). The fence then needs no second
+   * datagram to store that number.
+   */
   renewAndNote: 7,
-  /** Acknowledged like `renew`, but does not renew the lease. */
+  /** Tests the `greeted` flag. The rules acknowledge this command like `renew`, but do not renew the lease. */
   testGreeted: 8,
-  /** Opens the kernel path for KERNEL_PATH_MS. */
+  /** Opens the kernel path, which lets connections between members bypass the fence, for KERNEL_PATH_MS. */
   openKernelPath: 9,
   closeKernelPath: 10,
-  /** Stores how many connections have taken the kernel path as `count` (NOTES). */
+  /**
+   * The rules count the connections that bypass the fence on the kernel path. This command copies that counter to
+   * `count` (see NOTES).
+   */
   countInKernel: 11,
 } as const;
 
 /**
- * Flags that a fence sets in the kernel to describe its state. In newly installed rules all are off, except `observing`
- * if the fence starts at `observe`.
+ * Flags that a fence sets in the kernel to describe its state. When the nftables rules are installed, all flags are
+ * off. The exception is `observing`, which is on if the fence starts at `observe`.
  */
 export const FACTS = [
-  /** A fence has contacted these rules, and it is from a Ringfence release that renews a lease. */
+  /**
+   * A fence has contacted these rules, and its Ringfence release supports the lease that tells the kernel that the
+   * fence is running (lease.ts).
+   */
   'greeted',
-  /** The stage is `observe`, so all traffic passes while the fence is down. */
+  /** The fence's stage is `observe`. If the fence goes down, the kernel lets all traffic pass. */
   'observing',
-  /** The kernel forwards the members' gossip while the fence is down. */
+  /** If the fence goes down, the kernel forwards the members' gossip in its place. */
   'holding',
   /** The kernel also forwards the gossip of members that have never sent DSCP marks. */
   'trusting',
@@ -95,15 +109,15 @@ export const FACTS = [
    * (mark-rules.ts).
    */
   'sendingMarks',
-  /** `sendingMarks` is set, and the app does not put a cluster label on its traffic. */
+  /** The app sends its traffic without a cluster label. Set only together with `sendingMarks`. */
   'unlabelled',
-  /** `unlabelled` is set, and the fence adds the cluster label to the app's outbound traffic. */
+  /** The fence adds the cluster label to the app's outbound traffic. Set only together with the `unlabelled` flag. */
   'translating',
   /**
-   * The local fence's stage was lowered to `observe`, where it normally sends no DSCP marks. But a member at a higher
-   * stage still expects them, and its kernel fallback would conclude from missing marks that this address was
-   * reassigned. So the rules keep marking packets to each member whose own marks have shown a higher stage within the
-   * last minute.
+   * The local fence was lowered to `observe`, where it normally sends no DSCP marks. But a member at a higher stage
+   * still expects marks. Without them, that member's kernel fallback would conclude that another pod has taken over our
+   * address. So the rules keep marking the packets to such a member, provided that its own marks have indicated a
+   * higher stage within the last minute.
    */
   'answeringMarks',
 ] as const;
@@ -111,14 +125,17 @@ export type Fact = (typeof FACTS)[number];
 
 export const factOrder = (fact: Fact, holds: boolean): number => (holds ? 40 : 60) + FACTS.indexOf(fact);
 
-/** Notes are numbers that a fence stores in the kernel, for itself and for the next process. */
+/**
+ * A note is a number that a fence stores in the kernel. The fence can read it back, and so can its successor after a
+ * process restart.
+ */
 export const NOTES = ['lastRenewal', 'count', 'passedBefore', 'droppedBefore'] as const;
 export type Note = (typeof NOTES)[number];
 
 export const writeOrder = (note: Note): number => 20 + NOTES.indexOf(note);
 /**
- * Returns the command with which a fence reads a note, one bit at a time. The rules acknowledge it only if the note and
- * the command's number have a bit in common.
+ * Returns the command that tests a note (a number stored in the kernel). The rules acknowledge the command only if the
+ * bitwise AND of the note and the command's number is not zero. A fence can thus read the note one bit at a time.
  */
 export const testOrder = (note: Note): number => 30 + NOTES.indexOf(note);
 

@@ -12,10 +12,10 @@ const HOLD_MISSING: Fault = {
 };
 
 /**
- * Returns a function that warns, at most once, if the kernel fallback is missing. Call it after each successful
- * self-test, with the time at which the test began. `hasHold` only becomes true at the first lease renewal after the
- * rules are installed, so one false result proves nothing. The function therefore warns only if the fallback has been
- * missing since an earlier test.
+ * Returns a function that warns, at most once, if the kernel fallback is missing. Call that function after each
+ * successful self-test, with the time at which the test began. After the rules are installed, `hasHold` stays false
+ * until the fence next tells the kernel that it is running (lease.ts). So one false result proves nothing, and the
+ * function warns only if the fallback has been missing since an earlier test.
  */
 export function watchForMissingHold(
   hasHold: () => boolean,

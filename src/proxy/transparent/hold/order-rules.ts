@@ -32,8 +32,9 @@ export function orderChains(port: number): readonly string[] {
     const hasNoMarks = `${ip} daddr != @marking${v}_${port}`;
     return [
       on(ORDER.addMember, change('update', 'members')),
-      // The set `marking` lists the members that send DSCP marks, and its entries expire after MEMBER_TIMEOUT. In a
-      // large ring, two members may exchange no traffic for longer than that, so refresh an existing entry.
+      // The nftables set `marking` lists the members that send DSCP marks. Its entries expire after MEMBER_TIMEOUT. In
+      // a large ring, two members may exchange no traffic for longer than that. So if the added member is already in
+      // that set, restart its timeout.
       on(ORDER.addMember, `${ip} daddr @marking${v}_${port} ${change('update', 'marking')}`),
       on(ORDER.doubtMember, `${hasNoMarks} ${change('delete', 'members')}`),
       ...[ORDER.addMember, ORDER.doubtMember].map((order) => on(order, `${hasNoMarks} meta mark set 0x0 accept`)),
@@ -69,8 +70,9 @@ export function orderChains(port: number): readonly string[] {
       ...notes,
       'drop',
     ]),
-    // Fences of earlier Ringfence releases do not renew the lease (lease.ts). Give such a fence a lease that lasts
-    // until the fence dies, and clear any flags that a newer fence has set.
+    // A fence shows the kernel that it is running by renewing a lease, which is an expiring set entry (lease.ts).
+    // Fences of earlier Ringfence releases do not renew it. Give such a fence a lease that lasts until the fence dies.
+    // Also clear any state flags (FACTS) that a newer fence has set.
     chain(`older_fence_${port}`, [
       `update @lease_${port} { ${FACT} timeout ${LASTING} }`,
       ...FACTS.map((name) => fact('delete', name)),

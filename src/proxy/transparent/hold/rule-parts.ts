@@ -34,8 +34,8 @@ export interface HoldOptions {
 }
 
 /**
- * Returns the conntrack mark for a connection that the kernel fallback let bypass the fence of `port`. Such a
- * connection keeps bypassing the fence for a while. Other programs in a pod are unlikely to use this value.
+ * Returns the conntrack mark for a connection that the kernel fallback has forwarded in place of the fence on `port`.
+ * Such a connection keeps bypassing the fence for a while. Other programs in a pod are unlikely to use this value.
  */
 export const heldMark = (port: number): string => `0x7266${port.toString(16).padStart(4, '0')}`;
 /**
@@ -47,14 +47,14 @@ export const IS_SYN = 'tcp flags & (syn | ack) == syn';
 /** The kernel forgets a member after this long with neither a refresh from the fence nor a packet from the member. */
 export const MEMBER_TIMEOUT = '15m';
 /**
- * Each flag (FACTS) is an nftables set that has one element or is empty. This expression is the key of that element. It
- * evaluates to 0 for every packet.
+ * The rules store each flag in FACTS as an nftables set. The set contains 0 if the flag is on, and is empty otherwise.
+ * This expression evaluates to 0 for every packet, so a rule can look it up in the set to test the flag.
  */
 export const FACT = 'meta mark & 0';
 /**
- * Returns the nft condition for using the kernel path, on which connections bypass a running fence: the path is open,
- * and the fence's lease has not expired (lease.ts). Without the lease, the kernel fallback must handle the connection
- * instead, because the peers of a stalled fence depend on the fallback's DSCP marks.
+ * Returns the nft condition for using the kernel path, on which connections bypass a running fence. The path must be
+ * open, and the fence must still be renewing the lease that shows that it is running (lease.ts). If the fence stalls,
+ * the kernel fallback must handle the connection instead, because the peers then depend on the fallback's DSCP marks.
  */
 export const isKernelPathOpen = (port: number): string => `${FACT} @kernel_path_${port} ${FACT} @lease_${port}`;
 

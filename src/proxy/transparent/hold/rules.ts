@@ -2,9 +2,9 @@
  * Generates the kernel fallback (called "hold" in the code): the nftables rules that forward gossip while the fence is
  * down. kernel/rules.ts inserts them into its table.
  *
- * A running fence keeps renewing a lease in the kernel (lease.ts), and all gossip then goes through the fence. Once the
- * lease has expired, the kernel forwards the gossip of the members that the fence has listed, provided that the fence's
- * flags (FACTS in messages.ts) allow it.
+ * A running fence keeps renewing a lease in the kernel (lease.ts). While the lease is valid, all gossip goes through
+ * the fence. The fence also stores a list of members and some flags (FACTS in messages.ts) in the kernel. Once the
+ * lease has expired, the kernel forwards the gossip of those members, if the flags allow it.
  *
  * order-rules.ts executes the fence's commands, and mark-rules.ts writes and reads the DSCP marks.
  */
@@ -32,14 +32,14 @@ import {
 } from './rule-parts.ts';
 
 /**
- * The conntrack mark for a connection from an unknown peer while the fence is dead, such as a kubelet probe. The rules
- * let the app answer its SYN, but drop the final ACK.
+ * The conntrack mark for a connection that an unknown peer opens while the fence is dead. A kubelet probe is one
+ * example. The rules let the app answer the SYN, but drop the final ACK of the handshake.
  */
 const PROBED = heldMark(0);
 
 /**
- * How long the kernel remembers that a peer's fence is down. During that time the app's frames to the peer bypass both
- * fences, even if the peer has died.
+ * How long the kernel remembers that a peer's fence is down. During that time, the app's frames to that peer bypass
+ * both the local fence and the peer's fence. They do so even if the peer itself has died.
  */
 const AWAY_TIMEOUT = '1m';
 /**
@@ -58,11 +58,14 @@ const OVERFLOW_UID = 65_534;
 export interface HoldRules {
   readonly sets: string;
   readonly chains: string;
-  /** Inserted before connection tracking. */
+  /** Rules for outgoing packets that must run before connection tracking. */
   readonly untrackedOutput: readonly string[];
-  /** Inserted before the rule that lets the fence's other datagrams out. */
+  /**
+   * The fence sends its commands to the kernel as datagrams, and these rules handle them. They are inserted before the
+   * rule that accepts all other datagrams from the fence.
+   */
   readonly orders: readonly string[];
-  /** These two are inserted before the app's segments and datagrams are marked for the fence. */
+  /** `outputTcp` and `outputUdp` are inserted before the rules that mark the app's outgoing packets for the fence. */
   readonly outputTcp: readonly string[];
   readonly outputUdp: readonly string[];
   /** These three are inserted before packets from the network are redirected to the fence. */
@@ -71,12 +74,13 @@ export interface HoldRules {
   readonly inputIcmp: readonly string[];
   /** The conntrack marks of connections that bypass the fence. */
   readonly connectionMarks: readonly string[];
-  /** The rules for gossip that is about to leave. */
+  /** The rules that set DSCP marks on outgoing gossip. */
   readonly leaving: readonly string[];
-  /** Inserted after tproxy, for packets for which it found no socket. */
+  /** Returns the rules that follow the tproxy rule. They handle a packet if tproxy found no socket for it. */
   noSocket(port: number): readonly string[];
   /**
-   * A condition that is false while the fence is at `observe`, where no rule may reset a connection or drop a packet.
+   * Returns an nftables condition that matches only above `observe`. Rules that reset a connection or drop a packet
+   * need it, because they must not apply at `observe`.
    */
   unlessObserving(port: number): string;
 }
@@ -171,8 +175,9 @@ export function holdRules(options: HoldOptions): HoldRules {
 }
 
 /**
- * Returns the lines of an nftables file that set the initial flags of newly installed rules. The lines also grant the
- * fence a lease, so that no gossip bypasses a fence that is already running.
+ * Returns the nftables commands that initialise newly installed rules. They set the `observing` flag if needed. They
+ * also start the fence's lease, which tells the kernel that the fence is alive, so that no gossip bypasses a fence that
+ * is already running.
  */
 export function firstFacts(table: string, port: number, isObserving: boolean): readonly string[] {
   return ['lease', ...(isObserving ? ['observing'] : [])].map((name) => `add element ${table} ${name}_${port} { 0 }`);
@@ -194,8 +199,8 @@ function setsOf(port: number): readonly string[] {
     ...addresses('members', MEMBER_TIMEOUT),
     ...addresses('marking', MEMBER_TIMEOUT),
     ...addresses('away_peers', AWAY_TIMEOUT),
-    // The members that still get DSCP marks after the stage is lowered to `observe`. The entries expire quickly,
-    // because someone may have lowered the stage to stop the marks, on a network that drops marked packets.
+    // The members for which the kernel keeps setting DSCP marks after the stage is lowered to `observe`. Some networks
+    // drop marked packets, and someone may have lowered the stage for that reason. So the entries expire quickly.
     ...addresses('needing_marks', AWAY_TIMEOUT),
     set(`draining_${port}`, 'mark', expiring(DRAIN_TIMEOUT)),
     ...kernelPathSets(port),
@@ -207,12 +212,15 @@ function fallbackChains(fence: HeldFence, sendsDscp: boolean): readonly string[]
   return [...passingChains(fence, sendsDscp), ...directChains(port), ...noSocketChains(port), ...counterChains(port)];
 }
 
-/** Each of these chains accepts the packets that should bypass the fence, and returns for all others. */
+/**
+ * Builds the chains that accept the packets that should bypass the fence. All other packets return to the calling
+ * chain.
+ */
 function passingChains({ port, failOpen }: HeldFence, sendsDscp: boolean): readonly string[] {
   const is = (fact: string) => `${FACT} @${fact}_${port}`;
   const both = (rules: (family: Family) => readonly string[]) => FAMILIES.flatMap(rules);
-  // If the fence adds the label and DSCP marks are unavailable, do not bypass the fence: the peers would not learn that
-  // the app's frames now arrive unlabelled.
+  // If the fence adds the cluster label for the app, frames that bypass the fence are unlabelled. Peers learn of that
+  // only through a DSCP mark. So if DSCP marks are unavailable, do not bypass such a fence.
   const unlessCutOff = sendsDscp ? [] : [`${is('translating')} return`];
   const everybody = `${failOpen ? '' : `${is('observing')} `}goto held_${port}`;
   return [
@@ -232,9 +240,10 @@ function passingChains({ port, failOpen }: HeldFence, sendsDscp: boolean): reado
     ),
     chain(`hold_in_${port}`, [
       `${is('lease')} goto from_away_${port}`,
-      // The local fence is down and the local app uses no cluster label, so the app would close a connection that the
-      // peer's fence has labelled. Leave that connection to wait for the local fence. Its SYN-ACK carries the `away`
-      // DSCP mark, which makes the peer's later connections bypass the peer's fence and arrive unlabelled.
+      // The local fence is down, and the local app uses no cluster label. The app would close a connection that the
+      // peer's fence has labelled, so let that connection wait for the local fence. The SYN-ACK carries the DSCP mark
+      // `away`, which tells the peer that the local fence is down. The peer's later connections then bypass its own
+      // fence, and arrive unlabelled.
       ...both(({ ip, v }) => [
         `${is('unlabelled')} meta l4proto tcp ${ip} dscp { ${DSCP.translated}, ${DSCP.late} } ${ip} saddr @members${v}_${port} return`,
       ]),
@@ -250,8 +259,9 @@ function passingChains({ port, failOpen }: HeldFence, sendsDscp: boolean): reado
         `${ip} dscp != ${ANY_DSCP} ${FACT} != @trusting_${port} return`,
         `update @members${v}_${port} { ${ip} saddr }`,
       ]),
-      // The local app uses no cluster label and would drop a labelled datagram, so reject it. The ICMP error carries
-      // the `away` DSCP mark, which makes the sender's later datagrams bypass the sender's fence and arrive unlabelled.
+      // The local app uses no cluster label and would drop a labelled datagram, so reject the datagram. The ICMP error
+      // carries the DSCP mark `away`, which tells the sender that the local fence is down. The sender's later datagrams
+      // then bypass its own fence, and arrive unlabelled.
       `${is('unlabelled')} meta l4proto udp ${field(0, 1)} ${LABEL_TYPE} reject with icmpx admin-prohibited`,
       `goto held_${port}`,
     ]),
@@ -278,19 +288,20 @@ function directChains(port: number): readonly string[] {
 }
 
 /**
- * Handles a packet that tproxy could not deliver to the fence. Either the fence is dead, the header is truncated, or
- * the connection ends at the app itself.
+ * Handles a packet that tproxy could not deliver to the fence. There are three possible causes: the fence is dead, the
+ * packet's header is truncated, or the peer is connected directly to the app.
  */
 function noSocketChains(port: number): readonly string[] {
   return [
     chain(`no_socket_${port}`, [
-      // If a new connection or a datagram finds no socket, the fence is dead. But tproxy also fails for a truncated
-      // header, so each rule reads the last field of the TCP or UDP header to make sure that it is complete.
+      // If tproxy finds no socket for a new connection or a datagram, the fence is normally dead. But tproxy also fails
+      // if the packet's header is truncated. To exclude that case, each rule reads the last field of the TCP or UDP
+      // header.
       `${IS_SYN} tcp urgptr 0-65535 ct state new goto dead_${port}`,
       `udp checksum 0-65535 iif "lo" goto dead_${port}`,
       `udp checksum 0-65535 udp dport ${port} goto dead_${port}`,
-      // These two rules handle a TCP connection that ends at the app itself, because it predates the rules. At
-      // `observe` it continues. At higher stages it is reset, so that the peer reconnects through the fence.
+      // A TCP connection that is older than the nftables rules goes directly to the app. At `observe`, the first rule
+      // lets it continue. At higher stages, the second rule resets it, so that the peer reconnects through the fence.
       `iif != "lo" meta l4proto tcp ${FACT} @observing_${port} goto direct_${port}`,
       `iif != "lo" ct mark != ${PROBED} meta l4proto tcp ${FACT} @greeted_${port} reject with tcp reset`,
     ]),

@@ -41,8 +41,8 @@ export interface BypassWatch {
 }
 
 /**
- * Reads the counters for the fence of gossip port `port` every INTERVAL_MS. Stops if nft is missing or lacks the
- * capability.
+ * Every INTERVAL_MS, reads the kernel's drop counters for the fence on gossip port `port`. Stops if nft is missing or
+ * lacks NET_ADMIN.
  */
 export function watchBypass(port: number): BypassWatch {
   let last: BypassDropped | undefined;

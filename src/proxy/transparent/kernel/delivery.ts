@@ -1,7 +1,8 @@
 /**
- * Tests whether a host lets the fence forward the members' gossip. Other programs can block it at any time, in two ways
- * that the self-test (self-test.ts) does not detect. An anti-spoofing firewall rule can drop the packets that the fence
- * delivers to the app. br_netfilter can keep packets from a bridge from reaching the fence.
+ * Tests whether a host lets the fence forward the members' gossip. Other programs can block that gossip at any time, in
+ * two ways that the self-test (self-test.ts) does not detect. First, an anti-spoofing firewall rule can drop the
+ * packets that the fence delivers to the app. Second, br_netfilter can stop bridged packets before they reach the
+ * fence.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Clock, every } from '../../../base/process/clock.ts';

@@ -98,9 +98,9 @@ export interface NamespaceFacts {
 }
 
 /**
- * Refuses to install a pod's rules in the host's network namespace. The sysctls are the better evidence, so network
- * devices count only if the sysctls cannot be read. Devices can mislead: a pod may have one (SR-IOV), and /sys may show
- * another namespace.
+ * Refuses to install a pod's rules in the host's network namespace. The check recognises that namespace by sysctls that
+ * exist only there. It looks for a physical network device only if it cannot read the sysctls, because devices can
+ * mislead. A pod may have such a device (SR-IOV), and /sys may show another namespace.
  */
 export function refuseHostNetwork({ netns, initialSysctls, devices }: NamespaceFacts): string | undefined {
   const inode = /\[(\d+)\]/.exec(netns)?.[1] ?? '';
@@ -156,8 +156,10 @@ export function isOwnRoute(route: IpRoute): boolean {
 }
 
 /**
- * Refuses in three cases: another program's routing rule matches Ringfence's packet marks; such a rule sends unmarked
- * packets to Ringfence's routing table (100); or that table has a route that does not lead to lo.
+ * Refuses to install Ringfence's rules if they would conflict with existing routing. There are three cases:
+ * - Another program's routing rule matches Ringfence's packet marks.
+ * - Another program's routing rule sends unmarked packets to Ringfence's routing table (100).
+ * - Ringfence's routing table has a route that does not lead to lo.
  */
 export function refuseRouting(
   family: FamilyFlag,

@@ -18,7 +18,7 @@ export function isOwnHostRule({ fwmark, fwmask, table }: IpRule): boolean {
   return Number(fwmark) === marks.toFence && fwmask === undefined && table === `${ROUTE_TABLE}`;
 }
 
-/** Returns the first foreign routing rule that could send the app's marked packets somewhere other than the fence. */
+/** Returns the first routing rule of another program that could divert the app's marked packets away from the fence. */
 function firstRival(rules: readonly IpRule[]): IpRule | undefined {
   const others = rules.filter((rule) => !isOwnHostRule(rule) && rule.table !== LOCAL_TABLE);
   return others.find((rule) => 'not' in rule || selects(rule, marks.toFence));
@@ -28,9 +28,9 @@ function firstRival(rules: readonly IpRule[]): IpRule | undefined {
  * Returns the preference that puts Ringfence's routing rule before all competing rules, or undefined if the rule is
  * already ahead of them.
  *
- * It returns the highest such number, to leave the lower ones free. Programs such as wg-quick add rules without a
- * preference, and each gets the number just below the lowest one in use. Their rules would lose their order if no
- * numbers were left.
+ * Programs such as wg-quick add rules without a preference, and each of those rules gets the number just below the
+ * lowest one in use. They would lose their order if no lower numbers were left. So this function returns the highest
+ * preference that works.
  */
 export function preferenceToTake(rules: readonly IpRule[]): number | undefined {
   const rival = firstRival(rules)?.priority ?? MAIN_PREFERENCE;

@@ -37,9 +37,10 @@ export function hostHooks(fences: readonly HostFence[], uid: number, hold: HoldR
     ...fromApps.map((fromApp) => `${TCP_OR_UDP} ${fromApp}`),
     `tcp dport ${all} ${hasOurMark}`,
   ];
-  // Matches the app's outbound packets after they have been routed to lo. They left with the `toFence` mark, but
-  // wg-quick and other programs replace an arriving packet's mark with its connection's mark, so accept several marks.
-  // That is safe, because a packet with a remote destination reaches lo only if it was marked for the fence.
+  // Matches the app's outbound packets after they have been routed to lo. The packets leave with the `toFence` mark.
+  // However, wg-quick and other programs replace an arriving packet's mark with its connection's mark. So this
+  // expression accepts several marks. That is safe, because a packet with a remote destination reaches lo only if it
+  // was marked for the fence.
   const isFromApp = `iif "lo" meta mark { 0x0, ${toFence}, ${asPeer} } fib daddr type != local`;
   const errors = fences.flatMap(({ port }) =>
     Object.entries(QUOTED_PORT_AT).map(([icmp, at]) => `${icmp} type destination-unreachable @th,${at},16 ${port}`),
@@ -78,9 +79,9 @@ export function hostHooks(fences: readonly HostFence[], uid: number, hold: HoldR
       'fib daddr type local goto from_peer',
       'fib daddr type { broadcast, anycast, multicast } goto not_unicast',
     ]),
-    // With br_netfilter, a packet from a bridge loses the socket that tproxy assigned, and would reach the app
-    // unfiltered. The next two chains drop such a datagram. A TCP connection of that kind never completes, because the
-    // app's SYN-ACK goes to the fence.
+    // With br_netfilter, a packet that arrives from a bridge loses the socket that tproxy assigned to it. The packet
+    // would then reach the app unfiltered. For UDP, the next two chains drop the packet. For TCP, the handshake never
+    // completes, because the app's SYN-ACK goes to the fence.
     hookChain('host_bridged', 'filter hook prerouting priority filter + 21', [
       `udp dport ${own} meta iifkind "bridge" socket transparent 1 meta mark set ${fence}`,
     ]),

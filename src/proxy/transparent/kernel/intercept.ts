@@ -58,9 +58,15 @@ export interface InterceptResult {
   readonly changes: readonly string[];
   /** On a host, the reason why legacy iptables could not be checked for conflicts. */
   readonly unchecked?: string | undefined;
-  /** Describes any part of the kernel fallback that is unavailable in this namespace, and why. */
+  /**
+   * The kernel fallback handles gossip while a fence is down. If part of it is unavailable in this network namespace,
+   * this text says which part and why.
+   */
   readonly limit?: string | undefined;
-  /** On a host, a conflict with another program that has appeared since the rules were first installed. */
+  /**
+   * Describes a conflict with another program that appeared after the rules were first installed. Set only if the fence
+   * runs on a host rather than in a pod.
+   */
   readonly clash?: string | undefined;
   /**
    * Whether the member may already depend on the rules. If so, a conflict with another program on the host is only a
@@ -83,8 +89,8 @@ export interface RulesPlace {
 const HERE: RulesPlace = { inside: (work) => work(), run: runTool };
 
 /**
- * Installs the rules. If the same configuration has installed rules before, replaces those. Idempotent. Rejects with a
- * StartError.
+ * Installs the nftables rules and routes, and replaces any that were installed earlier for the same configuration.
+ * Idempotent. Rejects with a StartError.
  */
 export async function installRules(options: InterceptOptions, place = HERE): Promise<InterceptResult> {
   refuse('options_invalid', refuseOptions(options));
@@ -146,9 +152,9 @@ function checkPod({ routing }: HostState): undefined {
 }
 
 /**
- * Checks whether the rules would conflict with another program on a host. A conflict normally throws a StartError. But
- * if some of the rules are already installed, or a fence is above `observe`, the member could be cut off without the
- * rules. In that case the function returns the conflict instead.
+ * Checks whether the rules would conflict with another program on a host, and normally throws a StartError if so.
+ * However, the member may depend on the rules if some are already installed, or if a fence is above `observe`. Refusing
+ * to install them could then cut the member off, so this function returns the conflict instead of throwing.
  */
 function checkHost(state: HostState, options: InterceptOptions): string | undefined {
   const clash = hostClashIn(state, options);
@@ -215,8 +221,9 @@ function isInstalled(options: InterceptOptions, { ruleset }: HostState): boolean
 }
 
 /**
- * Installs the table, with as much of the kernel fallback as the kernel supports. Resolves to a description of what had
- * to be left out, or to undefined if nothing was.
+ * Installs the nftables table. If the kernel does not support all of the kernel fallback (the rules that handle gossip
+ * while a fence is down), the unsupported part is left out. Resolves to a description of that part, or to undefined if
+ * nothing was left out.
  */
 async function installTables(
   options: InterceptOptions,
@@ -229,7 +236,8 @@ async function installTables(
   } catch (error) {
     const { code, message } = error as StartError;
     if (code === 'no_net_admin' && options.without === undefined) {
-      // Newer kernels do not allow rules to modify packets in a pod with its own user namespace.
+      // If a pod has its own user namespace, newer kernels refuse rules that modify packets. So retry without the rules
+      // that set DSCP marks.
       const limit = await installTables({ ...options, without: 'marks' }, addresses, place);
       return (
         limit ??
@@ -266,8 +274,8 @@ interface Routing {
   readonly routes: readonly IpRoute[];
   readonly ownRules: readonly IpRule[];
   /**
-   * Ringfence's own routes. There may be two: the current route, and a route without a metric that an earlier Ringfence
-   * release installed in the pod.
+   * Ringfence's own routes. A pod may have two: the current route, and one that an earlier Ringfence release installed.
+   * The earlier route has no `metric` (route priority).
    */
   readonly ownRoutes: readonly IpRoute[];
   /** The interfaces of the default routes. */
@@ -328,8 +336,8 @@ function parseList(text: string): unknown[] {
 }
 
 /**
- * Adds the routing rule and route if they are missing, and moves a host's rule ahead of other programs' rules. Resolves
- * to one line of output, or none if nothing changed.
+ * Adds Ringfence's routing rule and route if they are missing. On a host, it also moves that rule ahead of other
+ * programs' rules. Resolves to one line of output, or to an empty list if nothing changed.
  */
 async function addRouting(place: RulesPlace, layout: Layout, routing: Routing): Promise<readonly string[]> {
   const { family, rules, ownRules, ownRoutes } = routing;
@@ -383,7 +391,8 @@ async function runIp(
 }
 
 /**
- * Runs a command and resolves to its stdout. Rejects with a StartError, whose message refers to the command as `shown`.
+ * Runs a command and resolves to its stdout. Rejects with a StartError. `shown` is the command as it should appear in
+ * the error message.
  */
 async function run(
   place: RulesPlace,

@@ -177,8 +177,8 @@ function leakedChain({ fences, hold }: Interception): string {
 }
 
 /**
- * Returns rules that determine which of the namespace's fences an outbound packet belongs to, and apply `actionOf` that
- * fence. They match the source port first, and then the destination port.
+ * Returns rules that match an outbound packet to one of the namespace's fences, first by source port and then by
+ * destination port. Each rule ends with the action that `actionOf` returns for its fence.
  */
 function byFence(
   fences: readonly InterceptedFence[],

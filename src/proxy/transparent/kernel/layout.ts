@@ -22,9 +22,9 @@ export interface Marks {
    */
   readonly fence: number;
   /**
-   * The mark of the fence's commands to the kernel fallback (hold/messages.ts). It differs from `toFence`, so that
-   * rules without the fallback do not redirect a command to the fence as if it were gossip. Commands about a member are
-   * the exception, and use `toFence`.
+   * The mark of the command packets that the fence sends to the kernel fallback (hold/messages.ts). If the fallback is
+   * not installed, the nftables rules would treat a command marked `toFence` as gossip, and redirect it to the fence.
+   * So commands have their own mark. As an exception, commands about a member use `toFence`.
    */
   readonly toRules: number;
 }

@@ -43,9 +43,9 @@ function modulesFor(rules: string): readonly string[] {
 }
 
 /**
- * Returns the kernel modules to report as missing. A failed rule that needs only one module proves that this module is
- * missing. A failed rule that needs several is explained if one of them is proven missing. Otherwise all of its modules
- * are reported.
+ * Returns the kernel modules to report as missing. If a failed rule needs only one module, that module is certainly
+ * missing. If a failed rule needs several modules, all of them are reported, unless one of them is already known to be
+ * missing.
  */
 function modulesToBlame(refusedRules: readonly string[]): readonly string[] {
   const needs = refusedRules.map(modulesFor);

@@ -21,7 +21,8 @@ import { countAndDrop, gossipPorts, listeningPorts, ownPorts, type Ports, TCP_OR
 export interface PodHookOptions {
   readonly fences: readonly Ports[];
   /**
-   * Whether the process marks all of its sockets. Only a gateway does, and only a gateway tests the rules (proof.ts).
+   * Whether the process sets a packet mark (SO_MARK) on all of its sockets. Only a gateway does so. A gateway is also
+   * the only process that tests these nftables rules (proof.ts).
    */
   readonly marksSockets?: boolean;
   /** Whether the rules apply only to traffic that stays in the namespace. */
@@ -59,9 +60,9 @@ function inboundHooks({ fences, marksSockets, isTrial }: PodHookOptions): readon
   const own = ownPorts(fences);
   const toFence = markText(POD_LAYOUT.marks.toFence);
   const trialLimit = isTrial ? ['iif != "lo" return'] : [];
-  // A gateway's rule test (proof.ts) dials the app from the proxy port, to check that the rules mark the app's reply
-  // for the fence. A reply that gets here was not marked, so drop it to make the test fail. No other traffic matches
-  // this rule.
+  // A gateway tests these rules by dialling the app from the proxy port (proof.ts). The rules should mark the app's
+  // reply, so that it goes to the fence. A reply that reaches this rule has no mark, so drop it to make the test fail.
+  // No other traffic matches this rule.
   const proxyPorts = portSet(fences.map(({ proxyPort }) => proxyPort));
   const unmarkedAnswers = marksSockets ? [`tcp sport ${own} tcp dport ${proxyPorts} drop`] : [];
   return [
@@ -110,14 +111,16 @@ function leavingHook(hold: HoldRules): string {
 }
 
 /**
- * Returns the chains for gossip to an address that `from_network` did not recognise, including broadcast and multicast.
- * Such gossip is about to reach the app unfiltered, so the chains drop it.
+ * Returns the chains that handle gossip whose destination address the `from_network` chain did not recognise. This
+ * includes broadcast and multicast. Such gossip is about to reach the app unfiltered, so the chains drop it.
  *
- * The first packet for a new unicast address passes only at `observe`. At other stages the chains drop it, even while
- * the fence is down with `whenDown: open`. If that packet is a SYN, the connection takes a second longer.
+ * When the pod gets a new unicast address, the first packet to that address passes only at `observe`. At other stages
+ * the chains drop the packet, even while the fence is down with `whenDown: open`. If the packet is a SYN, the
+ * connection takes a second longer.
  *
- * The rules cannot distinguish a new address from an IPv6 anycast address, or from a subnet's broadcast address in a
- * unicast frame. After one such packet they treat that address as the pod's own, so the fence filters traffic to it.
+ * Two other destinations look like a new address: an IPv6 anycast address, and a subnet's broadcast address in a
+ * unicast frame. After one packet to such a destination, the rules treat it as the pod's own address, and the fence
+ * filters traffic to it.
  */
 function unknownAddressGuard(fences: readonly Ports[], hold: HoldRules): readonly string[] {
   const dropUnlessObserving = fences.flatMap((fence) => {
@@ -138,9 +141,9 @@ function unknownAddressGuard(fences: readonly Ports[], hold: HoldRules): readonl
       ...isInboundGossip(fences).map((isGossip) => `${isGossip} goto check_address`),
     ]),
     chain('check_address', [
-      // Detect gossip that skipped the fence because `from_network` did not know its destination. Check both the packet
-      // mark and the address set, because either can mislead: another program may have cleared the mark, and another
-      // CPU may have added the address in the meantime.
+      // Gossip skips the fence if the `from_network` chain does not know its destination. Detect this by checking both
+      // the packet mark and the set of the pod's addresses. Neither check is enough alone. Another program may have
+      // cleared the mark, and another CPU may have added the address to the set in the meantime.
       `meta mark ${markText(UNKNOWN_ADDRESS_MARK)} goto unknown_address`,
       ...FAMILIES.map(({ ip, v }) => `${ip} daddr @own${v} return`),
       'goto unknown_address',

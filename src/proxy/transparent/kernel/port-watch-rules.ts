@@ -18,28 +18,32 @@ import { gossipPorts, ownPorts, type Ports } from './ports.ts';
 export const PROBE = { nat: 0x7266_6e61, exit: 0x7266_6578 } as const;
 export const PROBE_SOURCE_PORT = 1;
 
-/** Each query is an eight-byte datagram on lo, which the rules drop if the answer is yes. */
+/**
+ * The queries that the fence can send to these rules. Each query is an eight-byte datagram on the loopback interface.
+ * The rules answer yes by dropping the datagram.
+ */
 export const QUESTION = { isTaken: 'rf:taken', isFree: 'rf:free?', hasExited: 'rf:exit?' } as const;
 
 /** The interval between probes. */
 export const PROBE_EVERY_MS = 5_000;
 /**
- * How long the port counts as intercepted after another program has intercepted real gossip. If that program's rule
- * matches on the app's user or on an interface, the periodic probes do not trigger it. Real gossip is then the only
- * evidence, so the result must last from one push/pull to the next.
+ * How long the port counts as intercepted after another program has intercepted real gossip. That program's rule may
+ * match on the app's user or on an interface, and the periodic probes do not trigger such a rule. Real gossip is then
+ * the only evidence, so this timeout must cover the time between two push/pulls.
  */
 const GOSSIP_TIMEOUT = '5m';
 
 const isProbe = (sequence: number | string): string => `tcp sport ${PROBE_SOURCE_PORT} tcp sequence ${sequence}`;
 export const IS_PROBE = isProbe(`{ ${PROBE.exit}, ${PROBE.nat} }`);
-/** The port counts as intercepted while either of these conditions is true. */
+/** The gossip port counts as intercepted by another program while either of these nftables conditions is true. */
 export const IS_TAKEN = [`${FACT} @probe_taken`, `${FACT} @gossip_taken`] as const;
 
 const AFTER_NAT = 'ct status dnat jump after_nat';
 
 /**
- * The condition that tproxy has intercepted a probe. Only tproxy assigns a socket to a probe before it is routed, and
- * only a packet with a socket has a uid. Unlike the `socket` expression, this test needs no kernel module.
+ * An nftables condition that matches a probe if tproxy has intercepted it. Only tproxy assigns a socket to a probe
+ * before it is routed, and only a packet with a socket has a uid. Unlike the `socket` expression, this test needs no
+ * kernel module.
  */
 const HAS_SOCKET = 'meta skuid >= 0';
 
@@ -50,8 +54,9 @@ export const PORT_WATCH_SETS = [
 ].join('');
 
 /**
- * Returns the chains that detect interception. On a host, other programs may use the same port numbers as the app. So
- * there the chains examine only probes, not real gossip.
+ * Returns the chains that detect when another program intercepts the gossip port. In the host's network namespace
+ * (`isHost`), other programs may use the same port numbers as the app. In that case the chains examine only probes, not
+ * real gossip.
  */
 export function portWatchChains(fences: readonly Ports[], isHost: boolean): string {
   const asks = (question: string) => `${field(0, 8)} 0x${Buffer.from(question).toString('hex')}`;
@@ -74,21 +79,21 @@ export function portWatchChains(fences: readonly Ports[], isHost: boolean): stri
       ...ofGossip(gossipPorts(fences)),
     ]),
     chain('watch_syn_in', [`iif "lo" ${IS_PROBE} goto probe_in`, ...ofGossip(ownPorts(fences))]),
-    // The fence's own rules never assign a socket to a probe, so a probe with a socket has hit another program's tproxy
-    // rule.
+    // Ringfence's rules never assign a socket to a probe SYN. So if a probe has a socket, another program's tproxy rule
+    // must have assigned it.
     chain('probe_in', [AFTER_NAT, `${HAS_SOCKET} goto probe_was_taken`, 'drop']),
     chain(
       'after_nat',
       isLocal.map((condition) => `${condition} goto redirected`),
     ),
     chain('redirected', [`${IS_PROBE} goto probe_was_taken`, 'goto gossip_was_taken']),
-    // Probes can see this interception, so they will also see it end. Clear `gossip_taken`, which would otherwise keep
-    // the port marked as intercepted for up to GOSSIP_TIMEOUT after that.
+    // A probe has detected this interception, so later probes will also detect when it stops. Clear `gossip_taken`.
+    // Otherwise the port would stay marked as intercepted for up to GOSSIP_TIMEOUT after the interception has stopped.
     chain('probe_was_taken', [`update @probe_taken { ${FACT} }`, `delete @gossip_taken { ${FACT} }`, 'drop']),
     chain('gossip_was_taken', [
-      // This SYN is the first to reveal the interception, so Ringfence's rules had not stopped redirecting TCP yet and
-      // have sent it to the fence. Drop it. The sender retransmits it after a second, and it then goes only to the
-      // other program.
+      // This SYN is the first sign of the interception. Ringfence's rules were still redirecting TCP when it arrived,
+      // so they have already redirected it to the fence. Drop the SYN. The sender retransmits it after a second, and
+      // the new SYN goes only to the other program.
       `${isFree} update @gossip_taken { ${FACT} } drop`,
       `${FACT} != @probe_taken update @gossip_taken { ${FACT} }`,
     ]),

@@ -1,7 +1,8 @@
 /**
- * Detects whether another program intercepts the gossip port, using the rules in port-watch-rules.ts. The probes are
- * SYNs to and from a neighbouring address. They traverse other programs' rules as gossip does, and Ringfence's rules
- * drop them before they are delivered. Needs NET_RAW.
+ * Detects whether another program intercepts the gossip port, using the rules in port-watch-rules.ts. It sends SYN
+ * probes in both directions between a local address and the same address with its last bit flipped. The probes traverse
+ * other programs' rules as gossip does. Ringfence's rules then drop the probes before they are delivered. Needs
+ * NET_RAW.
  */
 import { networkInterfaces } from 'node:os';
 import { parseAddress } from '../../../core/protocol/address.ts';
@@ -53,8 +54,9 @@ export class PortWatch {
   }
 
   /**
-   * Sends the probes, and queries the rules for the result. Returns undefined if the rules do not respond, which means
-   * that they are missing or that an earlier Ringfence release installed them.
+   * Sends the probes, and returns whether another program intercepted them. Ringfence's nftables rules record that
+   * result. Returns undefined if the result cannot be read, because the rules are missing or an earlier Ringfence
+   * release installed them.
    */
   isTaken(): boolean | undefined {
     try {
@@ -78,8 +80,8 @@ export class PortWatch {
   }
 
   /**
-   * Whether the pod's firewall allows the fence's connections to `peer`. Undefined if the rules do not respond. Throws
-   * a SystemError.
+   * Whether the pod's firewall allows the fence's connections to `peer`. Undefined if the nftables rules that this test
+   * needs are not installed. Throws a SystemError.
    */
   canDial({ family, bytes }: OwnAddress, peer: Uint8Array): boolean | undefined {
     if (!this.#hasRules()) return undefined;
@@ -96,9 +98,9 @@ export class PortWatch {
   }
 
   /**
-   * Whether Ringfence's rules are installed. Without them, a probe would leave the namespace. The rules answer yes to a
-   * query by dropping it, so they drop exactly one of these two opposite queries. Another program's firewall drops both
-   * or neither.
+   * Whether Ringfence's rules are installed. Without them, a probe would leave the namespace. A query is a datagram
+   * that the rules drop if the answer is yes. This method asks both "is the port taken?" and "is the port free?".
+   * Ringfence's rules drop exactly one of the two datagrams, whereas another program's firewall drops both or neither.
    */
   #hasRules(): boolean {
     return this.#ask(QUESTION.isTaken) !== this.#ask(QUESTION.isFree);

@@ -2,9 +2,9 @@
  * Tests each path that gossip takes through a gateway's rules in a pod. The self-test (self-test.ts) covers only the
  * datagrams that go to the fence.
  *
- * No probe or reply leaves the pod: a probe either goes to the pod's own address, or the rules drop it at the last
- * moment (port-watch.ts). The kernel itself replies to all probes, so it does not matter how busy the fence or the app
- * is.
+ * No probe or reply leaves the pod. A probe either goes to the pod's own address, or the rules drop it just before it
+ * would leave (port-watch.ts). The kernel itself replies to all probes, so it does not matter how busy the fence or the
+ * app is.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseAddress } from '../../../core/protocol/address.ts';
@@ -26,8 +26,9 @@ import { IPPROTO_TCP, sendSynProbe } from './syn-probe.ts';
 const POLLS_MAX = 15;
 const POLL_MS = 20;
 /**
- * The test probes at least this many other members, or all members of a smaller ring. Traffic with other pods counts as
- * blocked only if it is blocked for all of them, because a firewall rule for one address must not disable the fence.
+ * How many other members the test probes, if the ring has that many. It probes one more if the pod's own address is not
+ * among the first members listed. Traffic with other pods counts as blocked only if it is blocked for all probed
+ * members, because a firewall rule for one address must not disable the fence.
  */
 const PEERS_MAX = 4;
 
@@ -44,9 +45,9 @@ export interface ProofOptions extends Pick<TransparentOptions, 'port' | 'proxyPo
    * gossip in.
    */
   readonly gossipFamilies: readonly Family[];
-  /** The addresses of the ring's members. */
+  /** The IP addresses of the ring's members, which may include this pod's own address. */
   readonly members: readonly string[];
-  /** Runs the fence's self-test, and resolves to the problem of each family that failed. */
+  /** Runs the fence's self-test. The result maps each IP family that failed to a description of the problem. */
   selfTest(): Promise<ReadonlyMap<Family, string>>;
 }
 
@@ -96,8 +97,9 @@ function refuseUnclearTest(options: ProofOptions): void {
 }
 
 /**
- * Checks the routes to a neighbour and to a distant host. The app's marked traffic must be routed to lo, and the
- * fence's traffic must take the same route as unmarked traffic. Routes are compared by their MTU.
+ * Checks the routes to a neighbouring address and to a distant host. Traffic with the app's fwmark must be routed to
+ * lo. Traffic with the fence's fwmark must take the same route as traffic without a fwmark. Two routes count as the
+ * same if they have the same MTU.
  */
 function routeProblem(calls: Syscalls, { family, bytes }: OwnAddress): string | undefined {
   const mtuTo = (address: Uint8Array, mark: number) => mtuOf(calls, family, sockaddr(address, 1), mark);
@@ -151,7 +153,9 @@ function sendProbes(
     return fd;
   };
   const portOf = (fd: number): number => boundAddress(calls, fd).port;
-  /** Sends a SYN from a raw socket. The stream socket in the default argument only reserves a free source port. */
+  /**
+   * Sends a SYN from a raw socket. If `sourcePort` is not given, a TCP socket is opened just to reserve a free port.
+   */
   const sendSyn = (mark: number, sourcePort = portOf(open(SOCK_STREAM, 0))): Probe['hasArrived'] => {
     // For probes to the app, a reset counts as a reply too. If the app is not listening yet, the kernel's reset takes
     // the same path back as the app's reply would.
@@ -170,9 +174,9 @@ function sendProbes(
     ["the fence's TCP connections are blocked", sendSyn(calls.marks.fence)],
   ];
   if (tcpSource !== 'pod') {
-    // The fence dials the app from a peer's address, so the rules must mark the app's replies to send them back to the
-    // fence. A probe from the proxy port tests this: the rules mark the reply to it in the same way, and drop that
-    // reply if it is unmarked (pod-hooks.ts).
+    // The fence connects to the app with a peer's address as the source. The rules must therefore mark the app's
+    // replies, so that they are routed back to the fence. To test this, send a probe from the proxy port. The rules
+    // should mark the reply to this probe in the same way. If the mark is missing, they drop the reply (pod-hooks.ts).
     probes.push(["the app's TCP replies do not reach the fence", sendSyn(calls.marks.asPeer, proxyPort)]);
   }
   const peers = members

@@ -8,7 +8,10 @@ const NETLINK_ROUTE = 0;
 const AF_NETLINK = 16;
 /** RTNLGRP_IPV4_RULE and RTNLGRP_IPV6_RULE (Linux include/uapi/linux/rtnetlink.h). */
 const GROUPS = [8, 19] as const;
-/** The most notifications that one call discards. The next call finds the rest. */
+/**
+ * The maximum number of netlink notifications that one check for changes reads and discards. Any others stay queued for
+ * the next check.
+ */
 const READS_MAX = 256;
 
 /**

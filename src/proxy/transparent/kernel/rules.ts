@@ -42,9 +42,7 @@ import { counterOf, gossipPorts, type Ports } from './ports.ts';
 
 /** The settings of one fence that the rules depend on. */
 export interface FencePorts extends Ports {
-  /**
-   * The fence's name. The rules include it, so that they can be distinguished from the rules of another installation.
-   */
+  /** The fence's name. It is written into the rules, to distinguish them from the rules of another installation. */
   readonly fence: string;
   /**
    * What the rules do while the fence is down. Only `open` is built into the rules, and passes all traffic. For the
@@ -66,8 +64,8 @@ export interface FencePorts extends Ports {
   /** On a host, the networks on the fence's allowlist. They identify the interfaces that carry the ring's gossip. */
   readonly cidrs?: readonly Cidr[];
   /**
-   * Whether the stage is above `observe`, where the member may depend on its fence. If so, a conflict with another
-   * program on a host is only a warning.
+   * Whether the stage is `accept` or higher. At those stages the member may depend on its fence. So on a host, a
+   * conflict with another program then causes only a warning.
    */
   readonly isAdvanced?: boolean;
 }
@@ -138,7 +136,7 @@ export function layoutOf({ fences }: Pick<InterceptOptions, 'fences'>): Layout {
   return fences[0]?.appUid === undefined ? POD_LAYOUT : HOST_LAYOUT;
 }
 
-/** Options of `ip` for the two families. */
+/** The flags that select IPv4 or IPv6 in the `ip` command. */
 export const FAMILY_FLAGS = ['-4', '-6'] as const;
 export type FamilyFlag = (typeof FAMILY_FLAGS)[number];
 
@@ -224,9 +222,9 @@ export function signatureOf(options: InterceptOptions): string {
 }
 
 /**
- * Returns the nftables file to apply when identical rules are already installed and are kept. Their `observing` flag
- * passes all traffic while a fence is down, so the file clears it for each fence that no longer starts at `observe`.
- * The file is empty if there is no such fence.
+ * Returns the nftables file to apply if identical rules are already installed and stay in place. Those rules have an
+ * `observing` flag for each fence, which lets all traffic pass while the fence is down. The file clears the flag for
+ * each fence that no longer starts at `observe`. The file is empty if there is no such fence.
  */
 export function renderStages({ fences }: InterceptOptions): string {
   return fences.flatMap(({ port, isObserving }) => (isObserving ? [] : endObserving(`inet ${TABLE}`, port))).join('\n');
@@ -243,8 +241,8 @@ export function renderRemoval(): string {
 }
 
 /**
- * Returns an nftables file that stops intercepting gossip, so that all gossip passes. Only the rules that detect
- * another program on the gossip ports remain, and they keep what they have detected so far.
+ * Returns an nftables file that stops intercepting gossip, so that all gossip passes. It keeps only the rules that
+ * detect another program on the gossip ports. The results that those rules have already recorded are kept too.
  */
 export function renderWatchOnly(fences: readonly FencePorts[], podAddresses: readonly string[]): string {
   const table = `inet ${TABLE}`;

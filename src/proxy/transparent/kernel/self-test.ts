@@ -72,8 +72,8 @@ export class SelfTests {
   }
 
   /**
-   * Handles a datagram of NONCE_BYTES to a test address. Returns false if the datagram is not a test, in which case the
-   * caller must evaluate it as gossip.
+   * Handles a datagram that is NONCE_BYTES long and was sent to one of TEST_ADDRESSES. Returns false if the datagram is
+   * not a test, in which case the caller must evaluate it as gossip.
    *
    * On an overloaded machine, a datagram may come back after the next test has begun. This method still reports it, and
    * the nonce shows which test it belongs to.
@@ -124,8 +124,8 @@ export function sendSelfTest(calls: Syscalls, family: 4 | 6, port: number, nonce
 export function mtuOf(calls: Syscalls, family: 4 | 6, to: Uint8Array, mark: number): number | undefined {
   const fd = calls.socket(family, SOCK_DGRAM);
   try {
-    // If the mark routes `to` to lo, the kernel also uses `to` as the source address. It is not one of the namespace's
-    // own addresses, so IPv4 would refuse the connect without IP_TRANSPARENT.
+    // If the mark routes the packet to lo, the kernel uses the destination address as the source address too. That
+    // address does not belong to the network namespace, so an IPv4 `connect` would fail without IP_TRANSPARENT.
     setTransparent(calls, fd, family);
     markSocket(calls, fd, mark);
     return calls.connect(fd, to) < 0 ? undefined : routeMtu(calls, fd, family);

@@ -37,7 +37,7 @@ export interface Syn {
   readonly sequence: number;
 }
 
-/** A SYN from an address of this network namespace to the same address. */
+/** A SYN that this network namespace sends to itself. Its source and destination are the same local address. */
 export interface SynProbe {
   readonly family: Family;
   /** The address, as 16 bytes (protocol/address.ts). */

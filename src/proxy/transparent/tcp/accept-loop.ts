@@ -1,4 +1,7 @@
-/** Accepts TCP connections in the event loop of the engine thread (thread/loop.ts). */
+/**
+ * Accepts TCP connections. This code runs in the engine thread, which forwards the traffic of all fences and has its
+ * own event loop (thread/loop.ts).
+ */
 import { formatAddress } from '../../../core/protocol/address.ts';
 import type { Endpoint } from '../../contract.ts';
 import { readSockaddr, SOCKADDR_MAX_BYTES } from '../sockaddr.ts';

@@ -10,11 +10,14 @@ import { type RawIo, RawSocket } from './raw-socket.ts';
 export interface Diallers<S extends Resettable> {
   /** `from` is the local address to use. If it is undefined, the kernel chooses one. */
   plain(to: Endpoint, from?: string): S;
-  /** Connects to the app from the address of `peer`. `busy` returns whether the peer itself is using a source port. */
+  /**
+   * Connects to the app from the address of `peer`. It avoids the source ports that the peer itself is using, for which
+   * `busy` returns true.
+   */
   asPeer(peer: string, app: Endpoint, busy: (port: number) => boolean): S;
 }
 
-/** `calls` must be those of the app's network namespace, where the sockets are opened. */
+/** `calls` must open its sockets in the app's network namespace. */
 export function rawDiallers(io: RawIo, calls: Syscalls, bindPeer: PeerBinder): Diallers<RawSocket> {
   /** `open` returns the socket to connect, or throws. */
   const dial = ({ address, port }: Endpoint, open: (family: Family) => number): RawSocket => {

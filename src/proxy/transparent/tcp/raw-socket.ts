@@ -1,7 +1,7 @@
 /**
- * A TCP connection in the engine's loop: a StreamSocket (socket.ts) on a file descriptor and epoll. epoll is
- * edge-triggered, so pausing and resuming need no system call. A socket is registered with epoll only when it has to
- * wait, and most short connections end before that.
+ * Implements StreamSocket (socket.ts) directly on a file descriptor and epoll. It runs in the event loop of the engine
+ * thread, which forwards gossip. epoll is edge-triggered, so pausing and resuming need no system call. A socket is
+ * registered with epoll only when it has to wait, and most short connections end before that.
  *
  * `onEnd` always means a FIN, never a reset. Bytes that arrived before a reset are delivered before the error, even if
  * a write hit the reset first. Only the `written` callback may run before `write` returns. All other callbacks run from
@@ -62,8 +62,8 @@ export class RawSocket implements StreamSocket, Watched, Deferred {
   #endNear = false;
   #isDeferred = false;
   /**
-   * The work that is deferred to `later`. `#firstWrites` means that a socket that is still connecting should try its
-   * first write, and `#reads` means that the socket should read.
+   * These two flags tell the method `later` what to do. If `#firstWrites` is set, the socket is still connecting and
+   * should try its first write. If `#reads` is set, the socket should read.
    */
   #firstWrites: boolean;
   #reads = false;
@@ -76,7 +76,7 @@ export class RawSocket implements StreamSocket, Watched, Deferred {
   #moving: { readonly to: RawSocket; onMoved(bytes: number): void } | undefined;
   /** The error that prevents further writes. */
   #fault: Error | undefined;
-  /** The error that the socket was destroyed with. */
+  /** The error that caused the socket to be destroyed. */
   #error: Error | undefined;
 
   /**
@@ -267,7 +267,7 @@ export class RawSocket implements StreamSocket, Watched, Deferred {
         return;
       }
       this.owner?.onData(this, Buffer.from(memory.subarray(0, length)));
-      // The owner has paused the socket. #readable stays set, so `resume` continues reading.
+      // Stop if `owner.onData` paused the socket. #readable stays set, so `resume` continues reading.
       if (!this.#wantsRead()) return;
       const more = this.#watched === 0 || this.#endNear || this.#fault !== undefined;
       if (length < memory.length && !more) {
@@ -303,7 +303,8 @@ export class RawSocket implements StreamSocket, Watched, Deferred {
       if (moved > 0) onMoved(moved);
       if (moved === length) continue;
       // The splice left some bytes in the pipe. All sockets share the pipe, so read those bytes out and pass them to
-      // the owner. The owner's ordinary write then hits the same error or full buffer as the splice did.
+      // `owner.onData`. The owner forwards them with an ordinary write, which hits the same error or full buffer as the
+      // splice did.
       const rest = Buffer.allocUnsafeSlow(length - Math.max(0, moved));
       calls.read(pipe.readFd, rest);
       this.owner?.onData(this, rest);
@@ -363,7 +364,8 @@ export class RawSocket implements StreamSocket, Watched, Deferred {
   }
 
   /**
-   * Writes as many of the queued bytes as the kernel accepts. If that is all of them, sends the FIN or calls `onDrain`.
+   * Writes as many of the queued bytes as the kernel accepts. Once the queue is empty, this method sends the FIN or
+   * calls `onDrain`.
    */
   #flush(): void {
     for (;;) {
@@ -403,7 +405,10 @@ export class RawSocket implements StreamSocket, Watched, Deferred {
     else if (this.#io.calls.shutdown(this.fd) < 0) this.#breakWriting(this.#io.failure() ?? 'ENOTCONN');
   }
 
-  /** Whether the last send failed only because it would have blocked. Any other error ends writing. */
+  /**
+   * Whether the last send failed only because it would have blocked. After any other error, this method stops all
+   * further writes.
+   */
   #mayRetry(): boolean {
     const code = this.#io.failure();
     if (code === undefined) return true;
@@ -455,8 +460,8 @@ export class RawSocket implements StreamSocket, Watched, Deferred {
 const READ_BYTES = 64 * 1024;
 
 /**
- * How many splices of READ_BYTES are made before other sockets are served. Together they cost less than one copying
- * read.
+ * How many times one socket may splice READ_BYTES before other sockets are served. This many splices cost less than one
+ * ordinary read, which copies the data.
  */
 const MOVES_MAX = 4;
 /** The errors that splice returns if a sandbox forbids it or memory is short. They leave the connection intact. */
@@ -465,7 +470,7 @@ const SPLICE_REFUSALS: ReadonlySet<string> = new Set(['EINVAL', 'ENOSYS', 'EPERM
 /** The offset of tcpi_snd_wnd in struct tcp_info, since Linux 5.4. */
 const SEND_WINDOW_AT = 228;
 
-/** The resources that all raw sockets of one loop share. */
+/** The resources that all raw sockets in one event loop share. */
 export class RawIo {
   readonly loop: Loop;
   readonly calls: Syscalls;

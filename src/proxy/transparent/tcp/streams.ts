@@ -31,8 +31,8 @@ export function withListeners(streams: OpenStreams, listeners: readonly { close(
 }
 
 /**
- * Accepts and forwards the connections in the engine thread. On failure it closes everything and throws a StartError or
- * a SystemError.
+ * Accepts and forwards connections in the engine thread, which is the worker thread that forwards gossip. On failure,
+ * closes everything that it opened and throws a StartError or a SystemError.
  */
 export function openRawStreams({ thread, start, context, status }: WorkerFence, settings: StreamSettings): OpenStreams {
   const { io, calls, loop } = thread;

@@ -137,8 +137,8 @@ export class EngineFence {
   #stopping = false;
   #dead = false;
   /**
-   * The sequence number of the last peer lookup that the engine thread has requested. `answered` sends it back, so that
-   * the engine thread does not take the reply as the answer to a request that it made later.
+   * The sequence number of the last peer lookup that the engine thread has requested. `answered` includes this number
+   * in its reply. The engine thread can then tell that the reply does not cover any later request.
    */
   #asked = 0;
   #revision = 0;
@@ -167,16 +167,16 @@ export class EngineFence {
   }
 
   /**
-   * Notifies the engine thread that the peer lookups it has requested so far have finished. If `address` is given, that
-   * applies only to the lookups of that address.
+   * Tells the engine thread that all the peer lookups it has requested so far have finished. If `address` is given,
+   * only the lookups of that address are reported as finished.
    */
   answered(address?: string): void {
     this.#post({ type: 'answered', address, upTo: this.#asked });
   }
 
   /**
-   * Resolves once the thread has applied these rules. If it does not confirm that within RULES_TIMEOUT_MS, this reports
-   * a fault and resolves anyway.
+   * Resolves once the thread has applied these rules. If the thread does not confirm them within RULES_TIMEOUT_MS, this
+   * method reports a fault and resolves anyway.
    */
   async takeRules(rules: FenceRules): Promise<void> {
     const revision = ++this.#revision;

@@ -1,5 +1,7 @@
 /**
- * Opens and closes the sockets of a fence in the engine thread: for datagrams, for streams and for the kernel fallback.
+ * Opens and closes a fence's sockets in the engine thread, which forwards the traffic. There are sockets for UDP, for
+ * TCP, and for sending commands to the kernel fallback (the nftables rules that forward gossip while the fence is
+ * down).
  */
 
 import type { Cut, HoldSettings } from '../../contract.ts';
@@ -14,7 +16,7 @@ import type { WorkerFence } from './worker-fence.ts';
 export interface FenceSockets {
   selfTest(nonce: Uint8Array): void;
   endSelfTest(nonce: Uint8Array): void;
-  /** Writes the number of open streams to the shared status. */
+  /** Writes the number of open TCP streams to the fence's `status`, which the main thread can read. */
   publish(): void;
   /** Closes all sockets, and returns the number of streams that were still open. */
   stop(): Cut;
@@ -57,7 +59,8 @@ export function openSockets(fence: WorkerFence): FenceSockets {
 
 /**
  * Starts two periodic tasks. One renews the lease, which shows the kernel that the fence is running (hold/lease.ts).
- * The other drives the kernel path (hold/kernel-path.ts). Returns a function that stops both. Throws a SystemError.
+ * The other opens and closes the kernel path, which lets connections between members bypass the fence
+ * (hold/kernel-path.ts). Returns a function that stops both. Throws a SystemError.
  */
 function openHold({ thread, start, context, rules, post, status }: WorkerFence, settings: HoldSettings): () => void {
   const channel = openHoldChannel(thread.calls, start.port, start.families);

@@ -11,7 +11,7 @@ const EVENTS_MAX = 256;
 /** The size of an event and the offset of its data, in 32-bit words. */
 const EVENT_WORDS = EPOLL_EVENT_BYTES / 4;
 const DATA_WORD = EPOLL_DATA_AT / 4;
-/** How many rounds of deferred calls run in one turn. Each round may defer further calls. */
+/** How many rounds of deferred calls run in one iteration of the loop. Each round may defer further calls. */
 const DEFER_ROUNDS_MAX = 8;
 
 export interface Watched {
@@ -57,7 +57,7 @@ export class Loop {
     this.#eventsAt = calls.address(this.#events);
   }
 
-  /** Returns the performance.now() time at which the events of this turn were read. */
+  /** Returns the performance.now() time at which the current iteration of the loop read its events. */
   now(): number {
     return this.#nowMs;
   }
@@ -89,14 +89,14 @@ export class Loop {
     this.#entries[fd] = undefined;
   }
 
-  /** Calls `deferred.later()` once, after the events of this turn and before the loop blocks again. */
+  /** Calls `deferred.later()` once, after the loop has handled its current events and before it blocks again. */
   defer(deferred: Deferred): void {
     this.#deferred.push(deferred);
   }
 
   /**
-   * Calls `deferred.later()` at the end of the next turn, and keeps that turn from blocking. If the caller has written
-   * to a peer in this turn, the peer may have responded by then.
+   * Calls `deferred.later()` at the end of the loop's next iteration, and keeps that iteration from blocking. If the
+   * caller has just written to a peer, the peer may have responded by then.
    */
   deferToNext(deferred: Deferred): void {
     this.#toNext.push(deferred);

@@ -46,16 +46,16 @@ export interface FenceStart
 export type ToFence =
   /** The reply is `ready` or `failed`. */
   | { readonly type: 'open'; readonly start: FenceStart }
-  /** The reply is `rules` with the same revision, once they have been applied. */
+  /** Once the fence has applied the rules, it replies with a `rules` message that has the same revision. */
   | { readonly type: 'rules'; readonly revision: number; readonly rules: FenceRules }
   /**
-   * The peer lookups up to request number `upTo` have finished. If `address` is set, that applies only to the lookups
-   * of that address.
+   * The peer lookups up to request number `upTo` have finished. If `address` is set, the message covers only the
+   * lookups of that address.
    */
   | { readonly type: 'answered'; readonly address: string | undefined; readonly upTo: number }
   | { readonly type: 'payload'; readonly payload: PayloadRules }
   | { readonly type: 'self_test'; readonly nonce: Uint8Array }
-  /** The test's datagrams are overdue. The fence replies with a result for each family. */
+  /** The self-test's datagrams are overdue. The fence replies with a test result for each IP family. */
   | { readonly type: 'self_test_overdue'; readonly nonce: Uint8Array }
   /** The reply is `closed`. */
   | { readonly type: 'close' };
@@ -85,7 +85,9 @@ export type FromFence =
   | { readonly type: 'fault'; readonly fault: Fault }
   /** Asks the main thread to read the inspection queues soon. One such message covers the queues of all fences. */
   | { readonly type: 'inspect' }
-  /** The members' streams show that they now encrypt with this key from PayloadRules.keys. */
+  /**
+   * The fence has seen on the members' TCP streams that they now encrypt with `key`, which is one of PayloadRules.keys.
+   */
   | { readonly type: 'ring_key'; readonly key: Uint8Array }
   | ({ readonly type: 'self_test' } & TestResult)
   /** The fence's sockets are closed. */
@@ -125,7 +127,7 @@ export function createSharedMemory(): SharedMemory {
   return { counterBuffer: new SharedArrayBuffer(COUNTER_BYTES), statusBuffer: new SharedArrayBuffer(STATUS_BYTES) };
 }
 
-/** The index of each number in a fence's shared status. */
+/** A fence's status is an array of numbers in memory that both threads share. These are the indexes into that array. */
 export const STATUS = {
   /** The number of frames that wait for a lookup of their peer. */
   waitingFrames: 0,
@@ -139,7 +141,8 @@ export const STATUS = {
   /** 1 while the kernel drops foreign packets (guard.ts). */
   floodGuard: 5,
   /**
-   * 1 while the installed nftables rules include the kernel fallback, which forwards gossip while the fence is down.
+   * Set to 1 if the installed nftables rules include the kernel fallback, which forwards gossip while the fence is
+   * down.
    */
   hasHold: 6,
   /** 1 while another program prevents the fence from forwarding gossip (kernel/delivery.ts). */

@@ -1,4 +1,7 @@
-/** A fence in the engine thread: its rules, peer memory and counters, built from the main thread's messages. */
+/**
+ * A fence in the engine thread. Its rules, its table of peers and its counters are built from the main thread's
+ * messages.
+ */
 
 import { type OtherPods, otherPodsOf, type PodScope } from '../../../core/gossip/merge/other-pods.ts';
 import type { PodDirectory } from '../../../core/gossip/merge/pod-directory.ts';
@@ -61,18 +64,19 @@ export interface WorkerFence {
   takeRules(rules: FenceRules): void;
   takePayloadRules(rules: PayloadRules): void;
   answered(address: string | undefined, upTo: number): void;
-  /** Whether queued frames should be inspected soon (WorkerPayload). */
+  /** Whether the frames in the inspection queues should be read soon. */
   isUrgent(): boolean;
   /**
-   * A frame may wait for a lookup of its peer. This method evaluates the frames that have waited too long by `nowMs`, a
-   * time on the loop's clock. Returns the next deadline on that clock, or undefined if no frame is waiting.
+   * A frame may be queued while the fence looks up who its peer is. This method evaluates the frames that have waited
+   * too long by `nowMs`, a time on the loop's clock. Returns the next deadline on that clock, or undefined if no frame
+   * is waiting.
    */
   expire(nowMs: number): number | undefined;
 }
 
 /**
- * `onWaiting` is called when a frame starts to wait for a lookup of its peer. The caller must then keep calling
- * `expire` until no frame is waiting.
+ * A frame may be queued while the fence looks up who its peer is. `onWaiting` is called when that happens. The caller
+ * must then keep calling `expire` until no frame is waiting.
  */
 export function createWorkerFence(
   thread: WorkerThread,
@@ -204,8 +208,8 @@ function prepareRules({ policy, admission, starting }: FenceRules): {
 }
 
 /**
- * Payload access for a fence in the engine thread. Its rules arrive as messages, and its queues carry frames to the
- * main thread.
+ * Lets a fence in the engine thread decrypt, quarantine and inspect frames. The rules arrive in messages from the main
+ * thread. Frames to inspect go to the main thread through queues.
  */
 interface WorkerPayload extends PayloadAccess {
   /** Takes effect with the next packet. */
@@ -216,8 +220,8 @@ interface WorkerPayload extends PayloadAccess {
 
 /**
  * Creates the object through which a fence in the engine thread decrypts, quarantines and inspects frames. Without
- * `queues`, nothing is inspected. `now` provides the frames' timestamps. `onRingKey` receives the key that the members
- * were seen to encrypt with.
+ * `queues`, nothing is inspected. `now` provides the frames' timestamps. When the members switch to another encryption
+ * key, `onRingKey` is called with that key.
  */
 export function createWorkerPayload(
   rules: PayloadRules,

@@ -16,13 +16,15 @@ import type { FenceStart, FromFence, FromWorker, ToWorker } from './messages.ts'
 import { createWorkerFence, type WorkerFence, type WorkerThread } from './worker-fence.ts';
 
 /**
- * The minimum interval between updates of the fences' shared status. Updates are limited because there may be a hundred
- * fences. The loop never wakes just for an update, so an update may wait until the next lease renewal (hold/lease.ts).
+ * The minimum interval between updates of the fences' status in shared memory. Updates are limited because there may be
+ * a hundred fences. The loop never wakes just for an update. So an update may wait until a fence next wakes the loop to
+ * tell the kernel that it is still running (hold/lease.ts).
  */
 const PUBLISH_MS = 100;
 /**
- * The longest time that the loop blocks. If no fence is renewing a lease, this limits how stale a status can get. If a
- * wake-up is lost, it limits how late a message is read.
+ * The longest time that the loop blocks. Normally fences wake the loop regularly to tell the kernel that they are
+ * running (hold/lease.ts). If none does, this timeout limits how stale their status can get. It also limits how late a
+ * message is read if the message fails to wake the loop.
  */
 const WAIT_MAX_MS = RENEW_EVERY_MS + PUBLISH_MS;
 
@@ -62,8 +64,8 @@ class EngineWorker {
     this.#readMessages();
     while (!this.#stopped) {
       loop.turn(this.#waitMs());
-      // Poll for messages only after a wake-up or when the status is due. A poll costs as much as handling a datagram,
-      // and a turn may handle only one datagram.
+      // An iteration may handle only one datagram, and polling for messages costs as much as that datagram. So poll
+      // only if the main thread has woken the loop, or if it is time to publish the fences' status.
       const isDue = loop.now() - this.#publishedMs >= PUBLISH_MS;
       if (isDue || this.#woken) this.#readMessages();
       if (isDue) this.#publish(loop.now());

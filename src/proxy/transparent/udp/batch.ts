@@ -62,7 +62,7 @@ const TWO_TO_32 = 4_294_967_296;
  */
 class Batch {
   readonly memory: Buffer;
-  /** Views of the same memory: as 32-bit words, and for numbers at any offset. */
+  /** Views of the same memory. `words` accesses aligned 32-bit words, and `view` accesses numbers at any offset. */
   readonly words: Int32Array;
   readonly view: DataView;
   /** The address of the memory. */
@@ -149,8 +149,8 @@ export class SendBatch extends Batch {
   /** Datagrams added since the last flush. */
   count = 0;
   /**
-   * The memory address of the receive batch, as its low and high 32 bits. With the address stored here, callers of
-   * `add` pass only small offsets. V8 would have to allocate a number as large as a full address.
+   * The memory address of the receive batch, as its low and high 32 bits. A full address is so large that V8 would
+   * allocate it on the heap. Storing the address here lets callers of `add` pass only small offsets.
    */
   readonly #baseLow: number;
   readonly #baseHigh: number;

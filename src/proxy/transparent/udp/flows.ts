@@ -1,7 +1,7 @@
 /**
- * Caches the direction, peer and headers of each flow, which is the datagrams from one address and port to another. A
- * flow is looked up by the two raw sockaddrs from the kernel, so a datagram of a known flow allocates no string or
- * object.
+ * A flow consists of all datagrams from one address and port to another. This module caches the direction, peer and
+ * headers of each flow. It looks a flow up by the two raw sockaddrs from the kernel, so handling a datagram of a known
+ * flow allocates no string or object.
  */
 import { randomFillSync } from 'node:crypto';
 import { formatAddress, isV4Mapped } from '../../../core/protocol/address.ts';
@@ -35,15 +35,17 @@ export class Flows {
   }
 
   /**
-   * Call this before each batch. If the local addresses have changed, the directions of all flows are determined again.
+   * Call this before each batch of datagrams. If the local addresses have changed, the direction of each flow is
+   * determined again.
    */
   refresh(): void {
     this.#revision = this.#local.revision();
   }
 
   /**
-   * Whether the sockaddr at word `at` is the destination of the latest inbound flow, in which case a datagram to it is
-   * inbound whatever its sender. This check creates no flow. False does not mean that the datagram is outbound.
+   * A quick check that creates no flow. Returns true if the sockaddr at index `at` of `words` is the destination of the
+   * latest inbound flow. Any datagram to that address is inbound, whoever sent it. A result of false does not mean that
+   * the datagram is outbound.
    */
   isInboundTo(words: Int32Array, at: number): boolean {
     const flow = this.#lastInbound;
@@ -51,8 +53,8 @@ export class Flows {
   }
 
   /**
-   * Returns the flow of a datagram from the sockaddr at `sourceAt` of `memory` to the sockaddr at `destinationAt`. Both
-   * must be IP addresses. `words` is a view of the same memory.
+   * Returns the flow of a datagram. `sourceAt` and `destinationAt` are the byte offsets of its two sockaddrs in
+   * `memory`. Both sockaddrs must be IPv4 or IPv6. `words` is a view of the same memory.
    */
   find(memory: Buffer, words: Int32Array, sourceAt: number, destinationAt: number): Flow {
     const source = sourceAt >> 2;
@@ -95,7 +97,10 @@ export class Flow implements Listed<Flow> {
   /** The destination in the form that a raw socket needs: a sockaddr without a port. */
   readonly sendTo: Int32Array;
   readonly headers: FlowHeaders;
-  /** The revision of the local addresses from which the direction was determined. */
+  /**
+   * The flow's direction depends on which addresses are local. This is the revision of the list of local addresses when
+   * the flow was created.
+   */
   readonly revision: number;
   /** Only the FlowTable that contains this flow may change the following fields. */
   hash = 0;
@@ -121,8 +126,8 @@ export class Flow implements Listed<Flow> {
 }
 
 /**
- * A sockaddr in 32-bit words. IPv4: family and port, address, zeros. IPv6: family and port, flow info, address (4
- * words), scope.
+ * The sizes of the sockaddrs, in 32-bit words. The first word holds the family and the port. In IPv4, the address and
+ * zero padding follow. In IPv6, the flow info, the address (4 words) and the scope follow.
  */
 const IN6_WORDS = SOCKADDR_IN6_BYTES / 4;
 const IN_WORDS = SOCKADDR_IN_BYTES / 4;
@@ -138,7 +143,7 @@ export class SocketAddress {
   readonly address: string;
   readonly port: number;
 
-  /** Reads the sockaddr at `at` of `memory`, which must be IPv4 or IPv6. */
+  /** Reads the sockaddr that starts at byte offset `at` in `memory`. The sockaddr must be IPv4 or IPv6. */
   constructor(memory: Buffer, at: number) {
     const read = readSockaddr(memory, at);
     if (read === undefined) throw new TypeError('not an IP address');

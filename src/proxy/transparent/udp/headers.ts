@@ -125,9 +125,9 @@ export function writeHeaders(memory: DataView, at: number, bytes: number, flow: 
 }
 
 /**
- * Fragments a datagram, and calls `send` with each fragment. The payload is the `bytes` bytes at offset `at` of
- * `memory`. It must pass `fitsDatagram`, and have UDP_HEADER_BYTES of free space before it. Stops when `send` returns
- * false. Returns whether every fragment was sent.
+ * Fragments a datagram, and calls `send` with each fragment. The payload starts at offset `at` of `memory`, and its
+ * length is `bytes`. The payload must pass `fitsDatagram`, and have UDP_HEADER_BYTES of free space before it. Stops
+ * when `send` returns false. Returns whether every fragment was sent.
  */
 export type SendFragments = (
   memory: DataView,

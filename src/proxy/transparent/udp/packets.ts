@@ -48,8 +48,9 @@ export function openPackets(fence: WorkerFence): OpenPackets {
   const senders: PacketSender[] = [];
   const readers = new Map<Family, () => void>();
   /**
-   * The IP families that have had a backlog on their socket since the self-test began. The test datagram may be queued
-   * behind the backlog, or lost. But a backlog itself proves that the kernel rules deliver traffic.
+   * The IP families whose socket has had a backlog of datagrams since the self-test began. A backlog may delay the test
+   * datagram, or cause it to be lost. But the backlog also proves that the nftables rules deliver traffic to the
+   * socket.
    */
   const backlogged = new Set<Family>();
   const stop = () => {
@@ -127,13 +128,19 @@ interface PacketPathOptions {
   readonly received: ReceiveBatch;
   readonly local: LocalAddresses;
   readonly flood: Pick<FloodGuard, 'backlogFilter' | 'droppedFromBacklog'>;
-  /** Called for a datagram of NONCE_BYTES to a test address. Returns true when it belongs to the self-test. */
+  /**
+   * Called when a datagram is NONCE_BYTES long and is sent to one of the self-test's addresses. Returns true if the
+   * datagram belongs to the self-test.
+   */
   onTestDatagram(family: Family, payload: Uint8Array): boolean;
 }
 
 type Sender = Pick<PacketSender, 'send' | 'flush' | 'exceededMtu'>;
 
-/** Forwards the datagrams of one fence. Its senders report the result of each datagram back to it. */
+/**
+ * Forwards the datagrams of one fence. Each PacketSender calls back into this class to report whether a datagram was
+ * sent.
+ */
 export class PacketPath implements SenderEvents {
   readonly #context: FenceContext;
   readonly #options: PacketPathOptions;
@@ -144,12 +151,12 @@ export class PacketPath implements SenderEvents {
   readonly #gates: Readonly<Record<Direction | 'beside', PacketGate>>;
   readonly #faults = createTokenBucket(FAULT_BURST, FAULTS_PER_SECOND);
   readonly #overMtu = new BoundedTable<{ readonly atMs: number; readonly bytes: number }>(OVER_MTU_PEERS_MAX);
-  /** Datagrams sent since the last report to the counters. */
+  /** How many datagrams have been sent but not yet added to the fence's counters. */
   #inbound = 0;
   #outbound = 0;
   /**
-   * The datagram that is being evaluated, in case `#keep` has to copy it while it waits for a peer lookup. Using fields
-   * avoids allocating a closure for each datagram.
+   * The datagram that is being evaluated. If the datagram must wait for a peer lookup, `#keep` uses these fields to
+   * copy it. Using fields avoids allocating a closure for each datagram.
    */
   #current = 0;
   #currentFlow: Flow | undefined;
@@ -170,9 +177,10 @@ export class PacketPath implements SenderEvents {
   }
 
   /**
-   * Returns the gate that evaluates a flow's datagrams. Inbound datagrams that are not addressed to the app's port are
-   * replies to the fence's own pings, and use the `beside` gate. Members piggyback broadcasts on those replies. The app
-   * never receives these broadcasts, so inspection must not treat them as known to the app.
+   * Returns the PacketGate that filters a flow's datagrams. An inbound datagram that is not addressed to the app's port
+   * is a reply to one of the fence's own pings. Members piggyback broadcasts on those replies, but the app never
+   * receives them. The replies therefore go to a separate PacketGate (`beside`), so that the fence does not assume that
+   * the app knows those broadcasts.
    */
   #gateOf({ inbound, to }: Flow): PacketGate {
     if (!inbound) return this.#gates.outbound;
@@ -230,7 +238,8 @@ export class PacketPath implements SenderEvents {
         continue;
       }
       this.#take(i, sender, this.#arrivedMs);
-      // Rejecting that datagram may have activated the flood guard. If so, apply its filter to the rest of the batch.
+      // Rejecting that datagram may have triggered flood protection. If so, apply the flood filter to the rest of the
+      // batch.
       filter = flood.backlogFilter(fd, false) ?? filter;
     }
   }
@@ -269,8 +278,8 @@ export class PacketPath implements SenderEvents {
   }
 
   /**
-   * Sends the datagram as the gate has rewritten it. If the gate produced a new body, that is first copied over the
-   * original at `payloadAt`. Any label header is written in front of the body.
+   * Sends the datagram with the changes that the filter (`gate`) made. If the filter produced a new body, this method
+   * copies the new body over the original at `payloadAt`. It writes any label header in front of the body.
    */
   #send(flow: Flow, gate: PacketGate, payloadAt: number, sender: Sender, nowMs: number): void {
     const { memory } = this.#options.received;
@@ -334,8 +343,8 @@ export class PacketPath implements SenderEvents {
   }
 
   /**
-   * Copies the current datagram, because the next batch overwrites its memory. Returns a function that evaluates it
-   * again.
+   * Copies the current datagram, because the next batch overwrites its memory. Returns a function that filters the copy
+   * and, if the copy is allowed, forwards it.
    */
   readonly #keep = (): (() => void) => {
     const { received } = this.#options;
@@ -348,8 +357,8 @@ export class PacketPath implements SenderEvents {
   };
 
   /**
-   * Evaluates a datagram that has waited for a peer lookup. It is sent from the receive batch's memory, which is unused
-   * between batches.
+   * Filters and forwards a datagram that has waited for a peer lookup. The datagram is first copied back into the
+   * receive batch's memory, which is unused between batches.
    */
   #again(flow: Flow, bytes: Buffer, sender: Sender, arrivedMs: number): void {
     const { received } = this.#options;

@@ -26,7 +26,10 @@ import { BATCH_SIZE, type DatagramBatches, type SendFailures } from './batch.ts'
 import type { Flow } from './flows.ts';
 import { createFragmenter, fitsDatagram, MTU_EVERYWHERE, packetBytes, writeHeaders } from './headers.ts';
 
-/** Receives exactly one `onSent` or `onFailed` for each datagram passed to `send`, immediately or by the next flush. */
+/**
+ * For each datagram passed to `send`, the sender calls either `onSent` or `onFailed` exactly once. It does so
+ * immediately, or at the latest during the next flush.
+ */
 export interface SenderEvents {
   onSent(flow: Flow): void;
   /** `bytes` is the length of the payload. */
@@ -69,8 +72,8 @@ export class PacketSender implements SendFailures {
   }
 
   /**
-   * Sends a payload: the `bytes` bytes at offset `at` of the receive batch's memory. This method writes the headers in
-   * front of the payload. The caller must not change the payload until the flush.
+   * Sends a payload from the receive batch's memory. `at` is the payload's offset, and `bytes` is its length. This
+   * method writes the headers in front of the payload. The caller must not change the payload until the next flush.
    */
   send(flow: Flow, at: number, bytes: number, nowMs: number): void {
     if (!fitsDatagram(this.#family, bytes)) {

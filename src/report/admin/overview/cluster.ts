@@ -36,15 +36,15 @@ export function verdictOverCluster(own: Verdict, id: string, gateway: GatewaySta
 
 export interface StepOverCluster extends RingStep {
   /**
-   * The objections to the next stage from other nodes. Empty unless those nodes rate the step worse than this node
-   * does. The texts are escaped.
+   * The problems on other nodes that block the next stage change. Empty unless those nodes rate the change as less safe
+   * than this node does. The texts are escaped.
    */
   readonly elsewhere: readonly { readonly key: string; readonly cuts: boolean; readonly text: string }[];
 }
 
 /**
- * Combines this node's assessment of the next step with the leader's. A ring advances as a whole, so the worse
- * assessment wins.
+ * Combines this node's assessment of the next stage change with the leader's assessment. A ring advances as a whole, so
+ * the worse assessment takes precedence.
  */
 export function stepOverCluster(
   { id, next }: RingReport,

@@ -7,7 +7,10 @@ import { type Clock, every } from '../../../base/process/clock.ts';
 import { time } from '../http.ts';
 import type { Overview, ServerTime } from './model.ts';
 
-/** Listeners may use a quarter of the server's connections (server.ts), so that they cannot exhaust them. */
+/**
+ * The maximum number of clients that listen for server-sent events. It is a quarter of the server's connection limit
+ * (server.ts), so these clients cannot use up all connections.
+ */
 export const LISTENERS_MAX = 32;
 export const LISTENERS_PER_CLIENT_MAX = 16;
 
@@ -17,16 +20,21 @@ export const HEARTBEAT_MS = 5_000;
 /** A listener that has not read an event for this long is dropped. Nothing more is queued for it in the meantime. */
 export const STALLED_MS = 30_000;
 
-/** The limits of the pause between two builds, during which the overview is cached. */
+/**
+ * After the overview is built, it is cached for a while before the next build. These are the minimum and maximum
+ * lengths of that pause.
+ */
 export const PAUSE_MS = { min: 1_000, max: 30_000 } as const;
 
 /**
- * The pause lasts this many times as long as the last build took. The web UI therefore uses only a small share of the
- * main thread, however many clients there are.
+ * The pause between two builds of the overview is the duration of the last build multiplied by this factor. The web UI
+ * therefore uses only a small share of the main thread, however many clients there are.
  */
 export const PAUSE_PER_WORK = 30;
 
-/** The pause is also long enough to limit each listener to 100 kB per second. */
+/**
+ * The pause between two builds of the overview is long enough that each listener receives at most 100 kB per second.
+ */
 export const BYTES_PER_MS = 100;
 
 interface Edition {
@@ -38,7 +46,7 @@ interface Edition {
 interface Listener {
   readonly client: string;
   readonly out: Writable;
-  /** The last build of the overview that was written to this listener. */
+  /** The version of the overview that was last sent to this listener. */
   edition: Edition | undefined;
   writtenMs: number;
 }
@@ -47,7 +55,7 @@ export class OverviewFeed {
   readonly #make: () => Promise<Overview>;
   readonly #clock: Clock;
   readonly #listeners = new Set<Listener>();
-  /** Set from the start of a build until the end of the following pause. */
+  /** The overview that is being built or is cached. Cleared at the end of the pause between two builds. */
   #current: Promise<Edition> | undefined;
   #last: Edition | undefined;
   #isExpired = false;
@@ -59,15 +67,19 @@ export class OverviewFeed {
     this.#clock = clock;
   }
 
-  /** The overview as one line of JSON, at most one pause old. */
+  /**
+   * Returns the overview as one line of JSON. The result may be cached, but only for the length of the pause between
+   * two builds.
+   */
   async json(): Promise<string> {
     if (this.#isExpired) await this.#discardEdition();
     return (await this.#edition()).json;
   }
 
   /**
-   * Makes the next `json` call build a new overview. Call this method after a change that a client expects to see
-   * immediately. Listeners still get the change only after the pause between builds.
+   * Makes the next `json` call build a new overview instead of using the cached one. Call this method after a change
+   * that a client expects to see immediately. Clients that listen for events still get the change only with the next
+   * regular update.
    */
   expire(): void {
     this.#isExpired = true;

@@ -24,7 +24,10 @@ import type { DowntimeOverview, GatewayOverview, PodRow, RingOverview } from './
 /** The maximum number of pods listed. By default, Kubernetes allows 110 pods per node. */
 const PODS_MAX = 256;
 
-/** Returns the fences' details. If the fences differ in a detail, all of its values are listed. */
+/**
+ * Returns the fences' properties for display, such as their mode and allowed addresses. If the fences have different
+ * values for a property, all of those values are listed.
+ */
 export function factsOf(fences: readonly FenceState[], marks: Marks | undefined): RingOverview['facts'] {
   const fact = (name: string, valuesOf: (fence: FenceState) => readonly string[]) => ({
     name,

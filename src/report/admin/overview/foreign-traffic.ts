@@ -102,8 +102,8 @@ function clustersOf(knockers: readonly RejectedSender[]): Cluster[] {
 }
 
 /**
- * `members` are alive members of the ring that had unlabelled frames rejected. These members may be ours, so the text
- * does not call them foreign.
+ * `members` lists the ring's alive members whose frames were rejected for having no cluster label. These members may be
+ * ours, so the text does not call them foreign.
  */
 function answerOf(ring: RingReading, outside: readonly Cluster[], members: readonly RejectedSender[]): ForeignTraffic {
   const { rejected, letIn } = totalOf([...outside, ...members]);
@@ -148,8 +148,8 @@ function nobody(ring: RingReading): ForeignTraffic {
         row.wouldRejectAt === undefined &&
         ring.nowMs - row.lastMs <= FOREIGN_TRAFFIC_WINDOW_MS,
     );
-  // A member may dial an address that another ring has since reused. The member's own fence blocks that attempt, so no
-  // fence records an inbound rejection. Report such attempts here instead.
+  // A member may connect to an address that now belongs to another ring. The member's own fence blocks that attempt, so
+  // no fence records it as rejected inbound traffic. Mention such attempts here, so that the user still sees them.
   const dialled = others
     .filter(({ reason }) => reason === 'peer_not_admitted' || reason === 'peer_foreign')
     .map(({ peer: { address } }) => ring.otherRingAt(address) ?? address);

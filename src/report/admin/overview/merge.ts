@@ -19,7 +19,10 @@ import { bounded, nameList, sentences, some, withFullStop } from '../../findings
 import { time } from '../http.ts';
 import type { Arrival, Merge, NextStep, RemedyStep } from './model.ts';
 
-/** The maximum number of arrivals, members per arrival, and warnings listed. */
+/**
+ * The maximum number of items in each list: groups of foreign members that joined together, members in each group, and
+ * warnings.
+ */
 const ROWS_MAX = 10;
 
 const DATA_TEXT =
@@ -103,8 +106,9 @@ function showArrival(alarms: readonly [MergeAlarm, ...MergeAlarm[]], clock: Cloc
 }
 
 /**
- * Returns the step that patches the GossipRing. Returns undefined if the leader does not manage the ring's stage. With
- * `needsQuarantine`, the patch also turns on quarantine, which is needed if a foreign member is not a known pod.
+ * Returns the instruction that tells the user to patch the GossipRing. Returns undefined if the leader does not manage
+ * the ring's stage. With `needsQuarantine`, the patch also turns on quarantine. That is necessary if a foreign member
+ * is not a known pod.
  */
 function specSteps(
   id: string | undefined,
@@ -166,8 +170,9 @@ function advanceStep(next: NextStep | null): RemedyStep[] {
 }
 
 /**
- * Returns the steps to take in the other ring. Without them, that ring keeps our hash ring instances and continues to
- * write to them. Only a gateway knows the other ring's name, so only a gateway can show a command for that ring.
+ * Returns the instructions to follow in the other ring of a merge. If the user skips them, the other ring keeps our
+ * hash ring instances and continues to write to those instances. Only a gateway knows the other ring's name, so only a
+ * gateway can show a command for that ring.
  */
 function otherRingSteps(ring: RingReading, next: NextStep | null, all: readonly ClusterRing[]): RemedyStep[] {
   const others = groups(foreignMembersIn(ring), (one) => ring.otherRingAt(one.member.address) ?? clustersOf([one]));
@@ -185,8 +190,9 @@ function otherRingSteps(ring: RingReading, next: NextStep | null, all: readonly 
 }
 
 /**
- * Returns the step that fixes the cause of the merge. If our own app or one of our members passed on the foreign
- * members, the rings first met elsewhere. So the step names only peers that are not confirmed as ours.
+ * Returns the instruction that tells the user how to fix the cause of the merge. The fence may have learned of the
+ * foreign members from our own app, or from another of our members. In that case the rings first met somewhere else. So
+ * the instruction names only peers that are not confirmed as ours.
  */
 function causeStep({ members }: RingReading, alarms: readonly MergeAlarm[]): RemedyStep {
   const ours = new Set(members.filter(({ belongs }) => belongs === 'own').map(({ member }) => member.address));

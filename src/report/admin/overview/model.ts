@@ -1,6 +1,6 @@
 /**
  * The overview is the data that the web UI and `ringfence watch` display. The server evaluates everything and writes
- * all texts, so that both show the same. This file imports nothing, because the browser bundle uses it too.
+ * all texts, so that the two clients always agree. This file imports nothing, because the browser bundle uses it too.
  *
  * `GET /api/v1/overview` returns one Overview. `GET /api/v1/events` sends server-sent events, each with one line of
  * JSON:
@@ -10,9 +10,9 @@
  *
  * If there are too many listeners, the server responds with 503, after which an EventSource does not retry.
  *
- * The overview of a quiet ring does not change, because times are absolute and allowed frames are not counted. Names
- * and labels are escaped to printable ASCII, but they are untrusted and also appear inside sentences. Display every
- * string as text, never as markup.
+ * The overview of a quiet ring does not change, because its times are absolute and it does not count allowed frames.
+ * Names and labels are escaped to printable ASCII, but they are untrusted and also appear inside sentences. Display
+ * every string as text, never as markup.
  */
 
 export interface Overview {
@@ -61,7 +61,7 @@ export interface ServerTime {
 /** ISO 8601, in UTC. */
 export type Time = string;
 
-/** When a frequent event last happened. `lately` means within the last two minutes, and null means never. */
+/** The last time that something happened. `lately` stands for any time in the last two minutes. Null means never. */
 export type LastTime = Time | 'lately' | null;
 
 /** The first rows of a list, and how long the list is. */
@@ -72,12 +72,12 @@ export interface Bounded<Row> {
 
 export type StageName = 'observe' | 'accept' | 'label' | 'enforce';
 
-/** A summary that answers one of the user's main questions, in three lengths. */
+/** The answer to one of the user's main questions, such as whether the ring is isolated. */
 export interface Answer<Kind extends string> {
   readonly kind: Kind;
-  /** A heading, without a full stop: "Gossip in tempo.prod is healthy and protected". */
+  /** A heading without a full stop, such as "Gossip in tempo.prod is healthy and protected". */
   readonly head: string;
-  /** The sentences that follow it: "No unexpected senders in the last hour." May be empty. */
+  /** The sentences below the heading, such as "No unexpected senders in the last hour." May be empty. */
   readonly text: string;
   /** A few words, for a row in a list of rings. */
   readonly short: string;
@@ -85,11 +85,11 @@ export interface Answer<Kind extends string> {
 
 /**
  * Whether the ring is isolated:
- * - `own`: every alive member is confirmed as ours, every listed member is present, and all hash ring instances belong
- *   to them.
- * - `no_merge_seen`: not all of that is confirmed, as just after a start, but no member looks foreign.
+ * - `own`: every alive member is confirmed to belong to this ring, and no expected member is missing. Every hash ring
+ *   instance belongs to one of these members.
+ * - `no_merge_seen`: no member looks foreign, but `own` is not confirmed yet, for example just after a start.
  * - `unsure`: a merge is suspected, a member has a different key, or the fence cannot detect merges.
- * - `split`: listed members are running outside the ring.
+ * - `split`: expected members are running outside the ring.
  * - `merged`: members or hash ring instances of another cluster are in the ring.
  * - `cut_off`: Ringfence is blocking a member from the ring. The ring may also be merged or split.
  */
@@ -116,11 +116,12 @@ export interface ShownFinding {
   /** Set if a gateway's finding concerns only one ring. */
   readonly ring?: string;
   /**
-   * If the finding is a problem of individual fences, the names of the affected fences in this process. Otherwise
-   * empty.
+   * The names of this process's fences that the finding affects. Empty unless the finding is about individual fences.
    */
   readonly fences: readonly string[];
-  /** False if the response also shows the finding elsewhere, such as in the headline. */
+  /**
+   * Whether to show the finding in the list of findings. False if it already appears elsewhere, such as in the verdict.
+   */
   readonly isListed: boolean;
 }
 
@@ -141,7 +142,7 @@ export interface RingOverview {
   readonly id: string;
   /** The names of this process's fences in the ring. */
   readonly fences: readonly string[];
-  /** The ring's label, truncated if it is long. */
+  /** The ring's cluster label, truncated if it is long. */
   readonly cluster: string;
   readonly verdict: Verdict;
   readonly knocks: ForeignTraffic;
@@ -160,7 +161,7 @@ export interface RingOverview {
   readonly members: Bounded<MemberRow>;
   /** The senders of foreign traffic in the last hour that are not alive members, sorted by label and address. */
   readonly outsiders: Bounded<UnknownPeer>;
-  /** The same senders grouped by label, most traffic first. */
+  /** The senders in `outsiders`, grouped by cluster label. The group with the most traffic comes first. */
   readonly outsideClusters: Bounded<OutsideCluster>;
   /** The recent rejections, newest first. */
   readonly rejections: Bounded<RejectionRow>;
@@ -171,7 +172,10 @@ export interface RingOverview {
    * this field.
    */
   readonly findings?: readonly ShownFinding[];
-  /** The texts of the listed findings. `problems` has those at level `problem`, and `notes` has the rest. */
+  /**
+   * The texts of the findings that have `isListed` set. Those at level `problem` are in `problems`, and the rest are in
+   * `notes`.
+   */
   readonly problems: readonly string[];
   readonly notes: readonly string[];
   /** Details of the fence itself: its app, mode, allowlist and quarantine setting. */
@@ -214,7 +218,7 @@ export interface MemberRow {
   readonly inTheWay: 'cut' | 'unknown' | null;
   /**
    * The stage of the member's fence. `none` means that no fence responds at the member's address. `foreign` means that
-   * the responding fence belongs to another cluster. `unknown` also covers the case that the last response is stale.
+   * the responding fence belongs to another cluster. If the last response is stale, the value is `unknown`.
    */
   readonly fence: StageName | 'none' | 'foreign' | 'unknown';
   /** When the member's fence was last checked. Earlier Ringfence releases omit this field. */
@@ -260,7 +264,7 @@ export interface RejectionRow {
   readonly excerpt: string;
   /** Null if the frames were rejected. Otherwise they were allowed, and this is the stage that would reject them. */
   readonly wouldRejectAt: StageName | null;
-  /** The number of frames since `first`. */
+  /** The number of frames that this row has counted, from the time in `first` onwards. */
   readonly count: number;
   readonly first: Time;
   readonly last: Time;
@@ -271,8 +275,8 @@ export interface PeerRow {
   /** The name of the member at the address. Null if no member, or more than one, is known there. */
   readonly name: string | null;
   /**
-   * The cluster label that the address sent, or null if it sent nothing. `mixed` means that several members share the
-   * address, so the label proves nothing about any one of them.
+   * Which cluster label was on the frames from this address. Null if no frame came from the address. `mixed` means that
+   * several members share the address, so a label from it proves nothing about any one member.
    */
   readonly labelState: ShownLabel | 'mixed' | null;
   /** Whether the address is on the allowlist. Always true if no allowlist is configured. */
@@ -301,38 +305,46 @@ export interface Rung {
 
 export interface NextStep {
   readonly to: StageName;
-  /** The obstacles to the step. Members that the step would cut off come first. */
+  /** Everything that blocks advancing to the next stage. Members that would be cut off come first. */
   readonly against: Bounded<Obstacle>;
-  /** Remarks that do not block the step. */
+  /** Remarks that do not block advancing to the next stage. */
   readonly notes: readonly string[];
-  /** Whether the fence advances automatically once the step is safe. */
+  /** Whether the fence advances to the next stage automatically once that is safe. */
   readonly auto: boolean;
-  /** Set if the step only needs more time: "wait about 9 min". */
+  /** How long to wait, such as "wait about 9 min". Set only if waiting is all that is needed before advancing. */
   readonly wait?: string;
-  /** The sentence that introduces the command, such as "Run this on every member:". */
+  /** The sentence to display above `command`, such as "Run this on every member:". */
   readonly lead: string;
-  /** The command that takes the step, for a POSIX shell on the fence's host or in its pod. */
+  /**
+   * The POSIX shell command that advances to the next stage. The user runs it on the fence's host or in the fence's
+   * pod.
+   */
   readonly command: string;
   /**
-   * The body of a `POST /api/v1/stage` request that does the same as `command`. Send it with `content-type:
-   * application/json` and `authorization: Bearer TOKEN`. A refusal has a status of 400 or more and the body `{ error
-   * }`. If the request has a `label` field, each fence decides separately, so the response is 200 with `{ fences: [{
-   * fence, stage, error? }] }`.
+   * The body of a `POST /api/v1/stage` request that does the same as `command`. The request needs the headers
+   * `content-type: application/json` and `authorization: Bearer TOKEN`. If the server refuses, it responds with `{
+   * error }` and a status of 400 or higher. A body with the `label` field addresses a whole ring, whose fences each
+   * accept or refuse separately. The server then responds with status 200 and `{ fences: [{ fence, stage, error? }] }`.
    */
   readonly request: { readonly stage: StageName; readonly fence?: string; readonly label?: string };
 }
 
 export interface Obstacle {
-  /** An ID that stays the same while the obstacle lasts. Earlier Ringfence releases omit this field. */
+  /**
+   * An ID that stays the same for as long as this obstacle blocks the next stage. Earlier Ringfence releases omit it.
+   */
   readonly key?: string;
-  /** The name and address are null if the obstacle concerns the whole ring, or was reported by another node. */
+  /**
+   * The name and address of the member that blocks the next stage. Both are null if the obstacle concerns the whole
+   * ring, or if another node reported it.
+   */
   readonly name: string | null;
   readonly address: string | null;
-  /** True if the step would cut the member off. False if the obstacle is only a lack of evidence. */
+  /** True if advancing to the next stage would cut the member off. False if evidence is merely missing. */
   readonly cuts: boolean;
   /**
-   * The text that follows the name, as in `ringfence stage`: "drops labelled pings". It may contain a duration that
-   * changes over time.
+   * The text to display after the member's name, such as "drops labelled pings". `ringfence stage` prints the same
+   * text. It may contain a duration that changes over time.
    */
   readonly text: string;
 }
@@ -419,7 +431,7 @@ export interface PodRow {
   /** `waiting` means that the pod is waiting for its fence, and `alone` that the gateway skips it. */
   readonly state: 'fenced' | 'waiting' | 'alone';
   readonly rings: readonly string[];
-  /** Why the pod has no fence, as a phrase that follows its name. */
+  /** Why the pod has no fence. The text is worded to be displayed after the pod's name. */
   readonly why: string | null;
   readonly problems: readonly string[];
   /**

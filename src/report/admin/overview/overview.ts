@@ -20,8 +20,8 @@ import { tablesOf } from './tables.ts';
 import { overallVerdict, ringVerdict, worstRing } from './verdict.ts';
 
 /**
- * The limits on member rows, which also apply separately to peer rows. `ring` is the limit per ring. `all` is the limit
- * for the whole overview, and is divided equally among the rings.
+ * The maximum number of member rows. `ring` is the limit per ring. `all` is the limit for the whole overview, and is
+ * divided equally among the rings. Peer rows have the same limits, and are counted separately.
  */
 export const ROWS_MAX = { ring: 2_000, all: 10_000 } as const;
 

@@ -1,4 +1,7 @@
-/** The stages of a ring: where its fences are, whether the next step is safe, and the command that takes it. */
+/**
+ * Builds the overview of a ring's stages. It shows how many fences are at each stage, whether the next stage is safe,
+ * and which command advances the ring.
+ */
 
 import { currentStageOf } from '../../../control/adoption/readiness/evidence.ts';
 import type { Objection } from '../../../control/adoption/readiness/readiness.ts';
@@ -18,7 +21,7 @@ import { DEFAULT_ADMIN, time } from '../http.ts';
 import type { StepOverCluster } from './cluster.ts';
 import type { Advice, Ladder, NextStep, Obstacle, Rung } from './model.ts';
 
-/** The maximum number of objections and notes listed. `ringfence stage` lists more. */
+/** The overview lists at most this many reasons not to advance, and this many notes. `ringfence stage` lists more. */
 const ROWS_MAX = 20;
 
 const DOES: Readonly<Record<Stage, string>> = {
@@ -90,8 +93,8 @@ function stepAdvice(stage: Stage, { to, readiness: kind, against, againstTotal, 
   }
   const cut = against.map(({ objection }) => objection).filter(({ cuts }) => cuts);
   const names = nameList(cut.map(({ name, address }) => escapeText(name ?? address ?? 'the app behind the fence')));
-  // The list of objections may be truncated. Objections that cut a member off come first, so more of that kind can
-  // exist only if they fill the whole list.
+  // `against` lists the reasons not to advance, and may be truncated. The reasons that would cut off a member come
+  // first. So some of those can be missing only if `against` contains nothing else.
   const atLeast = cut.length === against.length && againstTotal > cut.length ? 'at least ' : '';
   const text =
     cut.length === 0
@@ -105,8 +108,8 @@ function nextOf(ring: RingReading, step: StepOverCluster, target: CommandTarget)
   const { flags, ...whom } = whomToAsk(ring, to, target);
   const admin = localEndpoint(target.admin);
   const url = `http://${formatEndpoint(admin)}`;
-  // Do not suggest `--fleet` if it would lower a fence that is already above the next stage. Also do not suggest it if
-  // a member has no fence, because the command would then refuse.
+  // Do not suggest `--fleet` if a fence is already above the next stage, because the command would lower that fence. Do
+  // not suggest `--fleet` if a member has no fence, because the command would refuse to run.
   const isFleet =
     target.takesToken &&
     !ring.members.some(
@@ -157,7 +160,7 @@ function localEndpoint({ address, port }: Endpoint): Endpoint {
 function leadOf({ auto, readiness }: RingStep, isGateway: boolean, isFleet: boolean, { address }: Endpoint): string {
   const once = isGateway ? "in any gateway's pod" : 'on any one member';
   const where = isFleet ? once : isGateway ? "in the gateway's pod on every node of the ring" : 'on every member';
-  // A gateway's pod has the token in its environment.
+  // In a gateway's pod, the write token is already in the environment, so the user need not supply it for `--fleet`.
   const needsToken = !isLoopback(address) || (isFleet && !isGateway);
   const needs = [
     ...(address === '127.0.0.1' || address === '::1' ? [] : ["that fence's admin address"]),
@@ -168,7 +171,10 @@ function leadOf({ auto, readiness }: RingStep, isGateway: boolean, isFleet: bool
   return readiness === 'safe' ? `Run ${how}` : `Once nothing blocks the next stage, run ${how}`;
 }
 
-/** If gossip has no name for the peer, the obstacle names the peer's pod, provided that the gateway knows the pod. */
+/**
+ * Formats one reason not to advance the ring. If the peer's member name is unknown but the gateway knows its pod, the
+ * text names the pod.
+ */
 function showObstacle(objection: Objection, { peerText }: RingReading): Obstacle {
   const { name, address, cuts, text } = objection;
   const pod = name === undefined && address !== undefined ? peerText({ peer: { address } }) : undefined;

@@ -22,13 +22,16 @@ import type { Bounded, LastTime, MemberRow, PeerRow, RejectionRow, RingOverview 
 
 const REJECTIONS_MAX = 50;
 
-/** Times within this span are reported as `lately` (LastTime). */
+/** If an event is at most this old, its time is reported as `lately` instead of as a timestamp (LastTime). */
 const LATELY_MS = 120_000;
 
 /** Returns the escaped name of the alive member at an address. */
 type NameAt = (address: string) => string | null;
 
-/** `against` has the objections to the next step. `rowsMax` limits the member rows and the peer rows. */
+/**
+ * `against` holds the reasons not to advance to the next stage. `rowsMax` limits the number of rows in the member table
+ * and in the peer table.
+ */
 export function tablesOf(
   ring: RingReading,
   against: readonly Objection[],

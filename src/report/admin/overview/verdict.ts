@@ -1,6 +1,6 @@
 /**
- * Builds the headline from the worst finding and the summary of foreign traffic, for one ring and for all rings of the
- * process.
+ * Builds the verdict, which is the headline of the overview. A verdict combines the worst finding with a summary of
+ * foreign traffic. Each ring has a verdict, and an overall verdict covers all rings of the process.
  */
 
 import { lowestOf, type Stage } from '../../../core/policy/stage.ts';
@@ -19,8 +19,8 @@ const OPEN = {
 } as const;
 
 /**
- * Takes findings in ranked order, and returns the first headline among them. Later headlines at level `note` are shown
- * nowhere else, so their texts are appended.
+ * Returns the headline text of the first finding that has one. `findings` must be sorted by rank. Later findings at
+ * level `note` may have headlines too. Those appear nowhere else, so this function appends them.
  */
 export function headlineOf(findings: readonly Finding[]): Verdict {
   const [first, ...others] = findings.flatMap(({ code, level, headline }) =>
@@ -45,12 +45,12 @@ export function ringVerdict(findings: readonly Finding[], ring: RingReading, kno
   return { ...verdict, text };
 }
 
-/** The fields of each ring that the combined verdict needs. */
+/** The fields that `overallVerdict` needs from each ring. */
 export type JudgedRing = Pick<RingOverview, 'cluster' | 'verdict' | 'knocks' | 'problems'> & { readonly stage: Stage };
 
 /**
- * Returns the combined verdict of all rings. It also counts the pods without a fence, because no ring's verdict covers
- * them.
+ * Returns one headline that summarises all rings. It also counts the pods without a fence, because the headlines of the
+ * individual rings do not cover them.
  */
 export function overallVerdict(all: readonly JudgedRing[], gateway: GatewayOverview | null): Verdict {
   const watched = all.filter(({ verdict }) => verdict.code !== 'opted_out' && verdict.code !== 'no_gossip');
@@ -110,7 +110,10 @@ function allHealthy(rings: readonly JudgedRing[]): string {
   return `${all} ${healthyAt(lowestOf(rings.map(({ stage }) => stage)) ?? 'observe')}`;
 }
 
-/** Foreign traffic is described in full for up to this many rings. With more, the rings are only listed. */
+/**
+ * If at most this many rings have foreign traffic, the summary describes each ring's traffic in full. Otherwise it only
+ * names the rings.
+ */
 const TOLD_MAX = 2;
 
 function knocksAt(rings: readonly JudgedRing[]): string {

@@ -46,7 +46,7 @@ export interface IconProps {
   readonly shape: keyof typeof SHAPES;
   readonly tone?: 'own' | 'foreign' | 'soft' | undefined;
   readonly style?: 'filled' | 'thick' | undefined;
-  /** Draws the outline in this stage's line style, from dotted to solid. */
+  /** Draws the outline in the line style of the given stage. The styles range from dotted to solid. */
   readonly line?: StageName;
 }
 

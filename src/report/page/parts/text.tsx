@@ -27,7 +27,10 @@ interface SectionProps {
   readonly children: ComponentChildren;
 }
 
-/** A section that uses `answer` as its heading. An answer is a summary from the server, such as the verdict. */
+/**
+ * A section of the web UI. Its heading is `answer`, a summary that the server provides, such as whether the ring is
+ * healthy.
+ */
 export function Section({ id, icon, answer, children }: SectionProps): VNode {
   return (
     <section id={id} aria-labelledby={`${id}-head`} tabIndex={-1}>

@@ -1,4 +1,7 @@
-/** The two ways to advance a ring: a command to copy, and a form. The form keeps the write token only in memory. */
+/**
+ * Offers two ways to move a ring to its next stage: a command to copy, and a form. The form keeps the admin API's write
+ * token only in memory.
+ */
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import type { NextStep } from '../../admin/overview/model.ts';
@@ -12,8 +15,8 @@ interface AdvanceProps {
   readonly isNextAction: boolean;
   readonly takesToken: boolean;
   /**
-   * Whether the connection to the server is live. The form needs that: a stale overview's "next" stage may by now be
-   * below the ring's current stage.
+   * Whether the connection to the server is live. The form requires a live connection. Without one, `next` may be out
+   * of date, and could even be below the ring's current stage.
    */
   readonly isLive: boolean;
 }
@@ -67,7 +70,10 @@ export function Advance({ next, isNextAction, takesToken, isLive }: AdvanceProps
   );
 }
 
-/** The answer of `POST /api/v1/stage`: one refusal, or a row for each fence of the ring. */
+/**
+ * The response to `POST /api/v1/stage`. It has either an error for the whole request, or a result for each fence of the
+ * ring.
+ */
 interface StageAnswer {
   readonly error?: string;
   readonly fences?: readonly { readonly fence: string; readonly error?: string }[];

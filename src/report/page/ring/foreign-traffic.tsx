@@ -50,8 +50,8 @@ export function ForeignTrafficSection({
 }
 
 /**
- * Puts active rows first, sorted by the time of their first frame. Sorting by the last frame would make them swap
- * places with each new frame.
+ * Puts the rows with recent traffic first, sorted by the time of their first frame. If they were sorted by their last
+ * frame, the rows would swap places with each new frame.
  */
 function inSteadyOrder(rows: readonly RejectionRow[]): RejectionRow[] {
   const newestMs = Math.max(...rows.map(({ last }) => Date.parse(last)));

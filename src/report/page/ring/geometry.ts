@@ -1,7 +1,7 @@
 /** Where things go in the drawing of a ring. The centre is at 0, 0; angles run clockwise from the top. */
 
 export const TURN = 2 * Math.PI;
-/** From the centre to the edge of the drawing. */
+/** The distance from the centre of the drawing to its edge. */
 export const HALF = 190;
 export const FENCE_RADIUS = 158;
 /** Members are drawn between these radii, which leaves the centre free for the member count. */
@@ -18,8 +18,8 @@ export interface Point {
 export interface Seating {
   readonly dotRadius: number;
   /**
-   * The positions of the members' dots, sorted clockwise across all rows. Members that are adjacent in the list
-   * therefore fill one slice of the drawing.
+   * The positions of the members' dots, sorted clockwise regardless of their distance from the centre. Members that are
+   * adjacent in the list therefore appear together, like a slice of a pie chart.
    */
   readonly seats: readonly Point[];
 }
@@ -30,8 +30,8 @@ export function pointAt(radius: number, angle: number): Point {
 }
 
 /**
- * Computes a position for each member's dot. The dots fill concentric rows, from the outer circle (the fence) inwards,
- * and are as large as will fit.
+ * Computes a position for each member's dot. The dots lie on concentric circles, starting just inside the outer circle
+ * that represents the fence. The dots are as large as will fit.
  */
 export function seatingOf(members: number): Seating {
   let dotRadius = members <= 12 ? 9 : members <= ONE_ROW_MAX ? 6 : 4.5;
@@ -85,8 +85,8 @@ const CHAR_WIDTH = 7.3;
 export const CAPTION_CHARS_MAX = Math.floor(CAPTION_WIDTH / CHAR_WIDTH);
 
 /**
- * Returns the position of the first line of a caption with `lines` lines. The caption is placed next to its dot,
- * towards the centre and inside the fence.
+ * Returns the position of the first line of a caption with `lines` lines. The caption is placed next to its dot, on the
+ * side that faces the centre. It stays inside the circle that represents the fence.
  */
 export function captionAt({ x, y }: Point, lines: number): Point & { readonly anchor: 'start' | 'middle' | 'end' } {
   const height = (lines - 1) * LINE_HEIGHT;

@@ -16,8 +16,8 @@ interface StageHeading {
 }
 
 /**
- * Returns the heading of the stages section. The user would take "Safe to advance" for the next action, so the heading
- * avoids those words while something else needs attention.
+ * Returns the heading of the stages section. A user would read "Safe to advance" as advice to advance now, so the
+ * heading avoids those words while something else needs attention.
  */
 export function stageHeadingOf(ring: RingOverview): StageHeading {
   const { advice, stage, next } = ring.ladder;

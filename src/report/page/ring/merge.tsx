@@ -12,7 +12,10 @@ const ROWS_SHOWN = 4;
 
 interface RemedyProps {
   readonly merge: Merge;
-  /** Whether the fix is the ring's next action. If not, no command is shown until the user requests one. */
+  /**
+   * Whether fixing the merge is the next thing that the user should do. If not, no command is shown until the user
+   * requests one.
+   */
   readonly isNextAction: boolean;
 }
 
@@ -44,7 +47,7 @@ export function Remedy({ merge: { remedy }, isNextAction }: RemedyProps): VNode 
 
 interface ArrivalsProps {
   readonly merge: Merge;
-  /** Whether the ring's verdict already says how many members came from which ring. */
+  /** Whether the ring's overall status already reports the merge, including how many members came from which ring. */
   readonly isVerdict: boolean;
 }
 

@@ -21,7 +21,7 @@ interface RingProps {
   readonly takesToken: boolean;
   readonly isLive: boolean;
   readonly isTrafficInBanner: boolean;
-  /** Whether the demo is showing a command. If so, that command is the next action. */
+  /** Whether the demo is suggesting a command for the user to run. If so, the web UI offers no other next action. */
   readonly hasDemoCommand: boolean;
 }
 
@@ -68,7 +68,10 @@ export function Ring({ ring, takesToken, isLive, isTrafficInBanner, hasDemoComma
   );
 }
 
-/** Links to each section, so that on a phone all summaries fit on the first screen. */
+/**
+ * Shows each section's headline as a link to that section. On a phone, the user can then see all headlines without
+ * scrolling.
+ */
 function Shortcuts({ ring }: { readonly ring: RingOverview }): VNode {
   const { merge, knocks } = ring;
   const links = [
@@ -105,7 +108,10 @@ function Facts({ ring: { facts, since } }: { readonly ring: RingOverview }): VNo
   );
 }
 
-/** Warnings are always shown, and notes are collapsed. */
+/**
+ * Lists the ring's findings. Those at level `warning` are always visible, and those at level `note` are in a collapsed
+ * section.
+ */
 function Notes({ ring: { findings = [] } }: { readonly ring: RingOverview }): VNode {
   const [warnings = [], standing = []] = ['warning', 'note'].map((wanted) =>
     findings.flatMap(({ level, isListed, text }) => (isListed && level === wanted ? text : [])),

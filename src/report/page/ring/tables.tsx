@@ -9,7 +9,10 @@ import { Name } from '../parts/text.tsx';
 import { Ago } from '../parts/time.tsx';
 import { markOf, memberKey } from './marks.ts';
 
-/** The column is sorted as text: "never" comes before all times, and `lately` after them. */
+/**
+ * Returns the "Last seen" column, which is sorted as text. Rows that were never seen sort before all timestamps. Rows
+ * with the value `lately`, which is shown as "recently", sort after all timestamps.
+ */
 function heardColumn<Row>(timeOf: (row: Row) => LastTime): Column<Row> {
   const text = (row: Row) => timeOf(row) ?? '';
   const cell = (row: Row) => (text(row) === 'lately' ? 'recently' : <Ago time={text(row)} />);

@@ -32,7 +32,7 @@ function withoutSeparators(text: string): string {
     .replace(/\b0x|\\x|^b(?=['"])|(?<=\b[0-9a-f]{2})-|[\s|:,;"'`\u2018\u2019\u201c\u201d[\]}\\]/gi, '');
 }
 
-/** Matches at least 8 bytes of hex after a name or another column. */
+/** Matches at least 8 bytes of hex that follow other text on the line, such as a field name or an earlier column. */
 const FIELD =
   /(?<=[\s,;="'`])[0-9a-f]{2}(?::?[0-9a-f]{2}){7,}(?![\w\u2026])|(?<=[:=] )[0-9a-f]{2}(?: [0-9a-f]{2}){7,}$/gi;
 
@@ -80,7 +80,7 @@ export class WrappedDigits {
     return digits.length % 2 === 0 && digits.length <= PROBED_MAX_DIGITS && isWhole(recogniseDigits(digits));
   }
 
-  /** Whether the packet is definitely truncated. */
+  /** Whether the digits read so far are recognisably an incomplete packet. */
   isCut(): boolean {
     return this.digits.length <= PROBED_MAX_DIGITS && recogniseDigits(this.digits) === 'hex_cut';
   }

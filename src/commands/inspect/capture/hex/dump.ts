@@ -21,11 +21,16 @@ export interface Row {
   readonly rest: string;
 }
 
-/** A log may prefix tcpdump's rows with a timestamp. */
+/**
+ * An offset that starts with `0x` may be anywhere in the line, because a log may put a timestamp before tcpdump's rows.
+ */
 const ROW_WITH_COLON = /(?:^\s*|(?:^|\s)0x)([0-9a-f]{4,16}):\s+(\S.*)$/i;
 const ROW = /^\s*(?:0x)?([0-9a-f]{4,16})(\s+)(([0-9a-f]{2,16})(?:\s.*)?)$/i;
 
-/** Returns undefined if the line is not a row. `isInDump` is true if rows preceded it. */
+/**
+ * Parses one line as a row of a hex dump, or returns undefined if it is not one. `isInDump` is true if earlier lines
+ * were rows.
+ */
 export function parseRow(text: string, isInDump: boolean): Row | undefined {
   const [, marked, after = ''] = ROW_WITH_COLON.exec(text) ?? [];
   if (marked !== undefined) return { offset: marked, hasColon: true, rest: after };
@@ -37,7 +42,10 @@ export function parseRow(text: string, isInDump: boolean): Row | undefined {
   return isPlain ? undefined : { offset, hasColon: false, rest };
 }
 
-/** The size of the widest group. od pads the last group with zeros. */
+/**
+ * The size of the widest group of hex digits. od pads its last group with zeros, so a dump can end with almost this
+ * much padding.
+ */
 const GROUP_MAX_BYTES = 8;
 
 const OD_OFFSET_DIGITS = 7;
@@ -68,7 +76,8 @@ export class Dump {
     const groups = groupsOf(rest, this.#hasText);
     if (groups === undefined) return 'hex_line';
     if (!this.#seek(offset, 0)) return 'hex_offset';
-    // Wireshark's "Follow Stream" continues its offsets across packets, and starts a new row for each packet.
+    // A row that follows a short row indicates output of Wireshark's "Follow Stream". That format starts a new row for
+    // each packet, but does not restart the offsets.
     if (!this.#first.hasColon && sizeOf(this.#rows.at(-1)) < sizeOf(this.#rows[0])) return 'hex_of_stream';
     this.#push(groups);
     return this.#size > RECORD_MAX_BYTES ? 'hex_length' : undefined;
@@ -141,7 +150,7 @@ function groupsOf(rest: string, hasText: boolean): readonly string[] | undefined
   const count = firstOther < 0 ? words.length : firstOther;
   if (!hasText) return firstOther < 0 ? words : undefined;
   // The text column may look like hex digits (`61 62  ab`), and pasting may have collapsed the wide gap before the
-  // column. Recognise the column by its letters, which match the row's bytes.
+  // column. So find the column by decoding the digits and looking for the same characters at the end of the row.
   for (let end = count; end > Math.max(0, count - TEXT_WORDS_MAX); end--) {
     const groups = words.slice(0, end);
     if (hasSameLetters(Buffer.from(groups.join(''), 'hex').toString('latin1'), words.slice(end).join('')))
@@ -153,7 +162,10 @@ function groupsOf(rest: string, hasText: boolean): readonly string[] | undefined
   return count > 0 && gap !== ' ' ? words.slice(0, count) : undefined;
 }
 
-/** Compares the letters in any order, because groups may be little-endian. */
+/**
+ * Whether two texts have the same letters and digits. The order is ignored, because a dump may print each group of
+ * bytes in little-endian order.
+ */
 function hasSameLetters(one: string, other: string): boolean {
   const a = one.replace(/\W/g, '');
   const b = other.replace(/\W/g, '');

@@ -50,8 +50,8 @@ export class HexReader implements FormatReader {
   #frames = 0;
   #withoutHex: CaptureReason = 'no_hex';
   /**
-   * What the text since the last packet says about the next packet: its timestamp, and whether it is data that tshark
-   * reassembled or decompressed.
+   * The text between two packets can describe the second packet. `#atMs` is the timestamp found in that text.
+   * `#isDerived` is true if the text says that tshark reassembled or decompressed the data.
    */
   #atMs: number | undefined;
   #isDerived = false;
@@ -121,8 +121,9 @@ export class HexReader implements FormatReader {
   }
 
   /**
-   * Handles a line that is not hex. Such a line may appear in the middle of a packet. A dump can continue after the
-   * line, at its next offset. A packet of bare digits continues only if it is recognisably incomplete.
+   * Handles a line that is not hex. Such a line may appear in the middle of a packet. In a hex dump with offsets, the
+   * packet can continue at the next offset after this line. In hex without offsets, the packet continues only if it is
+   * clearly incomplete so far.
    */
   #readText(text: string): CaptureReason | undefined {
     if (isMistyped(text)) return 'hex_line';

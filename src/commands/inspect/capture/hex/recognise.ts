@@ -32,8 +32,8 @@ export function isWhole(found: Packet | NoPacket): boolean {
 }
 
 /**
- * `next` looks like the start of a new packet. Returns whether it could be a continuation of `start` instead: the
- * payload of a frame, or a part of an incomplete compound packet.
+ * Whether the bytes in `next` could belong to the packet in `start`, although they look like a new packet. They could
+ * be the payload of a captured frame, or one part of an incomplete compound packet.
  */
 export function mayBePartOf(start: Buffer, next: Buffer): boolean {
   if (recogniseFrame(start) !== undefined) return recogniseFrame(next) === undefined;
@@ -61,7 +61,8 @@ function recogniseFrame(bytes: Buffer): Packet | undefined {
     const endsHere = missing === 0 && payload.byteOffset + payload.length === bytes.byteOffset + bytes.length;
     const isTransport = protocol === PROTOCOL.udp || protocol === PROTOCOL.tcp;
     if (endsHere) return { linkType, isWhole: true };
-    // The four bits of the IP version alone are too little evidence.
+    // Without a link header, only the four bits of the IP version suggest that this is an IP packet. That is not
+    // enough, so the protocol must also be UDP or TCP.
     if (linkType !== LINK.raw || isTransport) likely ??= { linkType, isWhole: false };
   }
   return (
