@@ -179,7 +179,7 @@ t.test('dskit: two labelled rings that merge', { skip: requireTools([...TOOLS, '
 function assertMerge(t: Test, report: Report, hosts: readonly Host[], beforeMs: number) {
   const { address, endpoint } = { address: hosts[2]?.ipv4, endpoint: `${hosts[2]?.ipv4}:${GOSSIP_PORT}` };
   const of = (kind: CaptureFinding['kind']) => report.findings.filter((finding) => finding.kind === kind);
-  const merged = of('merged_tuple').find(({ sentence }) => sentence.startsWith(`green-1 at ${endpoint} `));
+  const merged = of('merged_tuple').find(({ sentence }) => sentence.includes(` green-1 at ${endpoint} `));
   matches(t, merged?.sentence, /label "tempo\.blue"/, 'the merged tuple is named with its labels');
   matches(t, merged?.sentence, /label "tempo\.green"/);
   for (const { frame, at, from } of merged?.evidence ?? []) {
@@ -190,7 +190,8 @@ function assertMerge(t: Test, report: Report, hosts: readonly Host[], beforeMs: 
     );
   }
   const crossing = of('crosses_labels').map(({ sentence }) => sentence);
-  const wanted = `frames with label "tempo.green" from ${address}:${GOSSIP_PORT} reach ${hosts[0]?.ipv4}:${GOSSIP_PORT} uses label "tempo.blue"`;
+  const blue = `${hosts[0]?.ipv4}:${GOSSIP_PORT}`;
+  const wanted = `${address}:${GOSSIP_PORT} sends frames with label "tempo.green" to ${blue}, but ${blue} uses label "tempo.blue"`;
   t.ok(crossing.includes(wanted), `who crossed is named: ${crossing.join('; ')}`);
   t.strictSame(of('two_labels'), [], 'no member sends two labels');
 }

@@ -22,7 +22,7 @@ type FirstSeen = Map<LabelText, Evidence>;
 
 /** The addresses at which gossip has reported one member name as alive. */
 interface Place {
-  /** The latest `address:port`. */
+  /** The `address:port` that gossip most recently reported for this name. */
   now: string;
   /** The first evidence for each `address:port` so far. */
   readonly seen: Map<string, Evidence>;
@@ -36,13 +36,14 @@ export class Findings {
   readonly #onFinding: (finding: CaptureFinding) => void;
   /** Keyed by the finding's sentence. */
   readonly #found = new Map<string, CaptureFinding>();
-  /** Keyed by subject. */
+  /** Events that suggest that two rings merged, but do not prove it. The key says what the event is about. */
   readonly #observed = new Map<string, Observation>();
   /** The labels that a member sends with, by `address:port`. */
   readonly #senders = new Map<string, FirstSeen>();
   /**
-   * A member's own cluster label is unknown until the capture shows it sending. Until then, these maps store the labels
-   * of the frames that the member received (`#reached`) or answered (`#answered`).
+   * A member's own cluster label is unknown until the capture shows a frame from that member. For such members,
+   * `#reached` stores the labels of the frames that they received. `#answered` stores the labels of the requests that
+   * they answered.
    */
   readonly #reached = new Map<string, FirstSeen>();
   readonly #answered = new Map<string, FirstSeen>();
@@ -61,8 +62,8 @@ export class Findings {
   }
 
   /**
-   * Returns the observations. The `groups_met` observations come first, because a rolling restart may add many
-   * `address_changed_name` observations.
+   * Returns the events that suggest a merge but do not prove it. A rolling restart may add many events of the kind
+   * `address_changed_name`. The `groups_met` events are sorted first, so that they are not buried.
    */
   observations(): readonly Observation[] {
     return [...this.#observed.values()].sort(
@@ -75,7 +76,7 @@ export class Findings {
     else this.leftOut++;
   }
 
-  /** Removes an observation that a finding has replaced. */
+  /** Removes an event that only suggested a merge, once a finding (a proof) has replaced it. */
   withdraw(subject: string): void {
     this.#observed.delete(subject);
   }
@@ -170,7 +171,7 @@ export class Findings {
     const other = place.seen.get(place.now);
     if (before !== undefined && other !== undefined && place.now !== where && !place.isShared) {
       place.isShared = true;
-      const sentence = `${escapeText(tuple.name)} alternates between ${where} and ${place.now} in gossip with ${labelName(evidence.label)}: two members have the same name`;
+      const sentence = `two members have the name ${escapeText(tuple.name)}: frames with ${labelName(evidence.label)} report it at ${where} and at ${place.now} in turn`;
       this.add('name_at_two_addresses', sentence, [before, other, evidence]);
     }
     place.now = where;

@@ -31,8 +31,9 @@ export interface Engines {
    */
   prepare(file: string): Promise<void>;
   /**
-   * Chooses the engine by the fence's mode. `network` is the app's network namespace. A transparent fence must use
-   * SYSTEM_CLOCK, because it shares timestamps with the engine thread, which always reads `monotonicNow`.
+   * Chooses the data path implementation for the fence's mode. `network` is the app's network namespace. A transparent
+   * fence must use SYSTEM_CLOCK. It shares timestamps with the Linux engine's thread, and that thread always reads
+   * `monotonicNow`.
    */
   choose(fence: FenceConfig, network: Network): Promise<EngineChoice>;
   /**
@@ -72,14 +73,14 @@ export function createEngines(): Engines {
       // Guessing whether the configuration has a transparent fence is enough. An unneeded thread only costs memory, and
       // `choose` starts the thread if it is missing.
       if (text === undefined || !TRANSPARENT.test(text)) return;
-      // A failure is reported when the fence starts.
+      // If the engine fails to load, the error is reported when the fence starts.
       void load(await engine());
     },
     async choose(fence, network) {
       const { mode } = fence;
       if (mode.kind === 'listen') return chooseListen(fence, mode);
       const linux = await engine();
-      // A failure is reported when the fence starts.
+      // If the engine fails to load, the error is reported when the fence starts.
       await load(linux);
       return chooseTransparent(fence, mode, network, linux);
     },
@@ -110,13 +111,13 @@ async function chooseTransparent(
   const { createTransparentPath, hostOptions } = await import('../../proxy/transparent/transparent.ts');
   const { kind: _kind, kernelPath: _kernelPath, whenDown, dscpMarks, host, ...settings } = mode;
   const ports = { ...settings, ...(host && (await hostOptions(host.user))) };
-  // At `observe`, the kernel fallback lets all gossip through while the fence is down, unless `whenDown` is `closed`. A
-  // gateway's fence (one in another network namespace) does so even then, because its pod never opted in to being
-  // fenced.
+  // At `observe`, the kernel fallback lets all gossip through while the fence is down, unless `whenDown` is `closed`.
+  // If a gateway runs the fence, gossip passes even with `closed`, because the pod never opted in to being fenced. Only
+  // a gateway's fences use a network other than OWN_NETWORK.
   const hold = { whenDown, dscpMarks, opensAtObserve: whenDown !== 'closed' || network !== OWN_NETWORK };
-  const why = 'transparent mode always uses the Linux engine';
+  const why = 'transparent mode always makes Linux system calls directly, instead of using Node.js sockets';
   return {
-    why: fence.tls === undefined ? why : `${why}; Node.js handles the fence's TLS connections`,
+    why: fence.tls === undefined ? why : `${why}. However, Node.js handles the fence's TLS connections`,
     createPath: ({ context, streams, worker }) =>
       createTransparentPath(context, { ...ports, hold, network, streams, worker }, linux),
   };

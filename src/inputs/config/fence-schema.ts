@@ -51,8 +51,8 @@ const cidr = z.string().refine((text) => parseCidr(text) !== undefined, {
 });
 
 /**
- * A DNS name, either plain or in dskit's notation. The generated JSON Schema contains only the regular expression, and
- * omits the check in `refine`.
+ * A DNS name. It is either plain, or has a prefix and a port as in dskit's `dns+NAME:PORT`. The generated JSON Schema
+ * contains only the regular expression, and omits the check in `refine`.
  */
 const dnsName = z
   .string()
@@ -388,7 +388,7 @@ export const fenceSchema = z
       .enum(['auto', 'linux', 'portable'])
       .default('auto')
       .describe(
-        'Leave this at auto. Transparent mode always uses the Linux engine (portable is rejected), and listen mode always uses Node.js sockets (linux is ignored).',
+        'Leave this at auto. Transparent mode always makes Linux system calls directly (portable is rejected), and listen mode always uses Node.js sockets (linux is ignored).',
       ),
     local: z
       .strictObject({ cidrs: z.array(z.string()).max(CIDRS_MAX).default([]), file: z.string().default('') })

@@ -114,7 +114,7 @@ export const statusSchema = z.object({
     .record(z.string(), z.string())
     .optional()
     .describe(
-      "For each app, how its ring was named. `release` and `selector` mean that the name comes from gateway.cluster; `selector` is used if gateway.selector matches the pods. `app` means that the app's name was added to the default name. `table` means that the name comes from the built-in list of known apps. The value does not change while the app has pods.",
+      'For each app, how its ring was named. `release`: by the template in gateway.cluster. `app`: as APP.RELEASE.NAMESPACE. `table`: by the built-in list of known apps. `selector`: by the template, for pods that gateway.selector matches. The value does not change while the app has pods.',
     ),
   members: count.optional().describe('The number of pods in the ring.'),
   fenced: count.optional().describe('The number of pods that have a fence on a reachable gateway.'),

@@ -173,7 +173,7 @@ t.test('findings: what touches is named with its evidence', async (t) => {
       'one name in turns',
       capture(...[A, B, A].map((address) => datagram(C, C, alive('x', address)))),
       [
-        `name_at_two_addresses: x alternates between ${at(A)} and ${at(B)} in gossip with no label: two members have the same name`,
+        `name_at_two_addresses: two members have the name x: frames with no label report it at ${at(A)} and at ${at(B)} in turn`,
       ],
     ],
     [
