@@ -140,7 +140,7 @@ export function noteStreamOfApp(context: FenceContext, first: Uint8Array): void 
 
 /**
  * Records whether a connection that the app dialled is encrypted. The connection carries either a stream or a single
- * dskit packet. `first` is undefined if no bytes have arrived yet.
+ * dskit packet. `first` is the start of the payload, and is undefined if no bytes have arrived yet.
  */
 export function noteDialOfApp(context: FenceContext, kind: 'packet' | 'stream', first: Uint8Array = NO_BYTES): void {
   if (kind === 'packet') notePacketOfApp(context, first);

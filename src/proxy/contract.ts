@@ -27,8 +27,8 @@ export interface Endpoint {
 }
 
 /**
- * A rejected frame, as reported to the log and the API. At `observe` it is a frame that the next stage would reject.
- * During a flood a path may report only a sample, but the counters include every frame.
+ * A rejected frame, as reported to the log and the API. At `observe`, the fence also reports frames that it passed, but
+ * would reject at `accept`. During a flood, a data path may report only a sample, but the counters include every frame.
  */
 export interface Rejection {
   readonly atMs: number;
@@ -140,7 +140,10 @@ export interface UnclearPeer {
   readonly appFrame?: { readonly label: Uint8Array; readonly transport: 'native' | 'dskit' | 'alertmanager' };
 }
 
-/** The queue of frames that wait for a lookup of their peer (pending-frames.ts). */
+/**
+ * The queue of frames that wait while the fence looks up who their peer is. A lookup queries DNS, the peer or another
+ * fence (pending-frames.ts).
+ */
 export interface PendingFrames {
   /**
    * Starts a lookup of `peer`, and queues a frame of size `bytes` until the result arrives.
@@ -159,8 +162,9 @@ export interface PendingFrames {
    */
   answered(address?: string, upTo?: number): void;
   /**
-   * A presence check asks whether a member still has its address. Returns whether the last presence check of `address`
-   * is unanswered. Until the member answers, the fence must send neither broadcasts nor ring state to that address.
+   * A presence check asks whether a member is still at its address. Returns whether the last presence check of
+   * `address` is unanswered. Until the member answers, the fence must not send broadcasts or ring state to that
+   * address.
    */
   isUnanswered(address: string): boolean;
   /** Returns the number of queued frames. */
@@ -193,8 +197,8 @@ export interface FenceContext {
    */
   onLabelOverMtu?(datagram: LabelOverMtu): void;
   /**
-   * Reports a connection from the app to a peer that could not be established. When many dials fail at once, the engine
-   * thread reports only a sample, but the counters include all of them.
+   * Reports that a connection from the app to a peer could not be established. When many dials fail at once, the
+   * transparent data path reports only a sample, but the counters include all of them.
    */
   onFailedDial?(dial: FailedDial): void;
   /**
@@ -246,8 +250,8 @@ export interface PathLimits {
   /** The maximum number of members that a push/pull to the app may announce. */
   readonly pushPullNodes: number;
   /**
-   * Size limits for one stream to the app. The first applies to the stream's user state or user message. The second
-   * applies to the stream's total size after decompression.
+   * Size limits for one stream to the app. `userStateBytes` limits the stream's user state or user message.
+   * `decompressedBytes` limits the stream's total size after decompression.
    */
   readonly userStateBytes: number;
   readonly decompressedBytes: number;
@@ -364,7 +368,7 @@ export interface DataPath {
   isBlocked?(): boolean;
   /**
    * If another program intercepts connections to the gossip port, returns a message with the problem and its fix. A
-   * gateway does not call this method, because it closes such a fence instead.
+   * gateway does not call this method, because it stops a fence whose port is intercepted.
    */
   whyTaken?(): string | undefined;
   /**
@@ -373,19 +377,21 @@ export interface DataPath {
    */
   absences?(): Absences | undefined;
   /**
-   * A peer's fence sets a DSCP mark on a packet to signal that it knows the receiver as a member. Returns the member
-   * addresses in the kernel fallback that have sent no packet with that mark. Undefined until the first check is
-   * complete.
+   * When a peer's fence knows that the receiver of a packet is a member, it sets a DSCP mark on the packet. The kernel
+   * fallback has a list of member addresses. Returns the addresses on that list that have sent no packet with the mark.
+   * Undefined until the first check is complete.
    */
   unmarked?(): readonly string[] | undefined;
   /**
-   * Whether the kernel is currently dropping foreign packets because of a flood. Undefined if there is no flood guard.
+   * Whether the flood guard is active, which means that the kernel is dropping foreign packets because of a flood.
+   * Undefined if this data path has no flood guard.
    */
   floodGuard(): boolean | undefined;
   notReady(): Promise<NotReady>;
   /**
-   * Tests a gateway's kernel rules for these address families. If some traffic does not get through, resolves to a
-   * description of that traffic. Rejects if the test cannot run now. After `stop`, the promise might never settle.
+   * Sends test traffic through a gateway's nftables rules, for each IP version in `gossipFamilies`. If some traffic
+   * does not get through, resolves to a description of that traffic. Rejects if the test cannot run now. After `stop`,
+   * the promise might never settle.
    */
   proveRules?(gossipFamilies: readonly (4 | 6)[]): Promise<string | undefined>;
   /** Whether another gateway has the same ports open, as during an update. */
@@ -428,10 +434,10 @@ export class StartError extends Error {
  * The settings of the flood guard, which makes the kernel drop foreign packets at the fence's sockets (flood/guard.ts).
  */
 export interface FloodOptions {
-  /** The rate of rejected packets that counts as a flood. 0 disables the flood guard. */
+  /** The rate of rejected packets that counts as a flood. 0 disables flood protection. */
   readonly packetsPerSecond: number;
   rules(): FenceRules;
-  /** The buffer of the fence's counters. */
+  /** The memory that holds the fence's counters. The number of rejected packets is read from there. */
   readonly counterBuffer: ArrayBufferLike;
 }
 
@@ -440,7 +446,10 @@ export interface ListenOptions {
   readonly listen: Endpoint;
   readonly app: Endpoint;
   readonly streams: StreamSettings;
-  /** Undefined if there is no flood guard. */
+  /**
+   * The settings of the flood guard, which makes the kernel drop foreign packets during a flood. If undefined, there is
+   * no such protection.
+   */
   readonly flood?: FloodOptions;
 }
 
@@ -456,8 +465,8 @@ export interface InspectionQueues {
 }
 
 /**
- * What the engine thread needs to handle one fence's traffic. It cannot share the main thread's FenceContext, so it
- * builds its own from these options.
+ * The engine thread is the worker thread that forwards gossip in transparent mode. It cannot share the main thread's
+ * FenceContext, so it builds its own for each fence from these options.
  */
 export interface WorkerOptions {
   readonly label: Uint8Array;
@@ -465,8 +474,8 @@ export interface WorkerOptions {
   readonly peers: PeerTableOptions;
   rules(): FenceRules;
   /**
-   * Looks up a peer whose frames wait in the engine thread. The implementation must always call the path's
-   * `answered(address)` afterwards, and never synchronously.
+   * Looks up who a peer is, while the worker thread queues the peer's frames. Afterwards, the implementation must
+   * always call the data path's `answered(address)`. It must not make that call synchronously.
    */
   ask(peer: UnclearPeer): void;
   /**
@@ -499,7 +508,7 @@ export interface HoldSettings {
    */
   readonly whenDown: WhenDown | undefined;
   readonly dscpMarks: boolean;
-  /** Whether all traffic passes while the fence is down at `observe`. */
+  /** Whether the kernel fallback passes all traffic if the fence goes down while its stage is `observe`. */
   readonly opensAtObserve: boolean;
 }
 
@@ -538,9 +547,9 @@ export interface PayloadAccess {
    */
   room(rejected: boolean, bytes: number): boolean;
   /**
-   * Submits a packet for inspection after it was forwarded or rejected. The payload, which is the part after the label,
-   * is in `memory` from `at` to `end`. It may be encrypted, and is copied if needed. Under load some packets are
-   * skipped and counted.
+   * Submits a packet for inspection after it was forwarded or rejected. The payload is the part after the label, and
+   * may be encrypted. It is in `memory` from `at` to `end`. This method copies the payload if it needs to keep it.
+   * Under load, some packets are not inspected, and are counted as skipped.
    */
   packet(source: FrameSource, memory: Uint8Array, at: number, end: number): void;
   /**

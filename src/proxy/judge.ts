@@ -45,15 +45,14 @@ export interface SeenFrame {
    */
   findExploit?(): ShieldReason | undefined;
   /**
-   * Whether the frame is a ping that a fence generated, or a ping on a stream. Such a ping reveals nothing about the
-   * sender's app, whether or not the ping carries a cluster label.
+   * Whether the frame is a ping that a fence generated, or any ping that is sent on a stream. The fence cannot tell
+   * from such a ping whether the sender's app uses a cluster label.
    */
   isProbe?(): boolean;
   /**
-   * Returns whether the fence may send this frame although another process has taken over the destination member's
-   * address. It is called only in that situation. The frame may be sent if it contains only the messages that
-   * memberlist needs for failure detection. Other messages may be stripped to achieve that. If this function is
-   * omitted, only pings on streams may be sent.
+   * Called only if another process has taken over the destination member's address. Returns whether the fence may still
+   * send the frame. The frame may contain only the messages that memberlist needs for failure detection, so this
+   * function may strip the other messages. If the function is omitted, the fence may send only pings on streams.
    */
   readonly mayReachNewOwner?: (() => boolean) | undefined;
   /** The cache of decisions to use. Set for datagrams only. */
@@ -130,8 +129,8 @@ export function judge(context: FenceContext, frame: SeenFrame, peer: CachedPeer 
 }
 
 /**
- * The decision on a frame, plus the values that are derived from it. Two frames get the same result if they are of the
- * same kind, their cluster labels are classified alike, and their peers have the same flags (`viewOf`).
+ * The decision on a frame, plus the values that are derived from it. Frames can share a Ruling if they have the same
+ * kind, the same label state (such as `own` or `foreign`) and the same peer flags (`viewOf`).
  */
 export interface Ruling {
   readonly decision: Decision;
@@ -234,9 +233,9 @@ function learn(context: FenceContext, frame: SeenFrame, peer: CachedPeer, view: 
   }
   if (handshake) known.learn(state, nowMs);
   if (state === 'foreign' || (view & VIEW.admitted) === 0 || (view & VIEW.foreign) !== 0) return;
-  // Record that an allowed peer sends frames without a label. Without an allowlist, every sender is allowed, including
-  // spoofed ones. In that case, record a datagram only if the peer has sent the ring's label before, or if the app has
-  // sent traffic to the peer.
+  // Record that an allowed peer sends frames without a label. If there is no allowlist, every sender is allowed, even a
+  // spoofed one. An unlabelled datagram then counts only if the peer has sent the ring's label before, or if the app
+  // has sent traffic to the peer.
   const isKnown = (view & VIEW.proven) !== 0 || context.admission().hasRules;
   if (handshake || isKnown || known.expectsAnswer(nowMs)) known.unlabelled(nowMs);
 }
@@ -288,7 +287,8 @@ export type LateReason = ShieldReason | 'hold_limit';
  * that stage is not counted again.
  */
 export function judgeLate(context: FenceContext, frame: SeenFrame, first: Decision, reason: LateReason): void {
-  // `hold_limit` is not an exploit, but it applies at the same stages, so evaluate it as one.
+  // `hold_limit` means that the payload was too large to scan. The same stages reject such a payload and an exploit, so
+  // evaluate the frame as if it had the exploit `shield_memory`.
   const exploit = reason === 'hold_limit' ? 'shield_memory' : reason;
   const nowMs = context.now();
   const view = peerOf(frame).view(context, nowMs);
@@ -301,8 +301,8 @@ export function judgeLate(context: FenceContext, frame: SeenFrame, first: Decisi
 }
 
 /**
- * At `observe`, returns the rejection that the next stage would make. The fence reports it in place of a real
- * rejection, so that users can see which peers the next stage would cut off.
+ * At `observe`, returns the rejection that would happen at `accept`. The fence still forwards the frame, but reports
+ * this rejection, so that users can see which peers `accept` would cut off.
  */
 function observedIn({ settings }: Snapshot, { wouldReject }: Decision): Decision['wouldReject'][number] | undefined {
   const [next] = wouldReject;
@@ -345,8 +345,8 @@ export function refuseUnread(context: FenceContext, frame: UnreadFrame, reason: 
 }
 
 /**
- * Counts and reports a connection that is refused without having been read. Its label is unknown, so it is reported as
- * `opaque`, like a label inside TLS.
+ * Counts and reports a connection that the fence refuses before reading it. The report has the label state `opaque`,
+ * which means that the fence could not see the cluster label.
  */
 export function refuseUnreadStream(
   context: FenceContext,
@@ -362,8 +362,8 @@ export function refuseUnreadStream(
 const UNKNOWN_ADDRESS = new Uint8Array(ADDRESS_BYTES);
 
 /**
- * One address and port, for one fence in one thread. Caches the peer's allowlist status and its entry in the peer
- * table. Each instance takes about half a kilobyte, so the code that creates them must limit their number.
+ * Caches one peer's allowlist status and its entry in the peer table. A peer is an address and a port. Each CachedPeer
+ * belongs to one fence in one thread. It takes about half a kilobyte, so callers must limit how many they create.
  */
 export class CachedPeer implements Endpoint {
   readonly address: string;
@@ -431,7 +431,10 @@ export class CachedPeer implements Endpoint {
     this.#askedMs = nowMs;
   }
 
-  /** Returns what the allowlist and the peer table say about the peer, as a bit set of VIEW flags (decide.ts). */
+  /**
+   * Returns the facts about the peer as a bit set of VIEW flags (decide.ts). They come from the allowlist and from the
+   * peer table, which records the cluster labels that each peer has sent.
+   */
   view(context: FenceContext, nowMs: number): number {
     const admission = context.admission();
     if (admission.revision !== this.#revision) {

@@ -14,12 +14,15 @@ export interface LabelProofs {
   sentOwnLabelRecently(address: string, nowMs: number): boolean;
 }
 
-/** How many peer table handles are cached. Inspection looks up an address twice for each alive message. */
+/**
+ * The maximum number of cached lookups in the peer table. The cache helps because the fence looks up an address twice
+ * for each alive message that it inspects.
+ */
 const PROVEN_KEPT = 256;
 
 /**
- * Creates the LabelProofs of a peer table. `isShared` returns true if another ring may use the same cluster label at an
- * address. For such an address, the label proves nothing.
+ * Creates an object that looks up in `peers` whether an address has sent the ring's cluster label. `isShared` returns
+ * true if another ring may use the same cluster label at an address. For such an address, the label proves nothing.
  */
 export function createLabelProofs(peers: PeerTable, isShared: (address: string) => boolean | undefined): LabelProofs {
   const found = new BoundedTable<PeerHandle>(PROVEN_KEPT);

@@ -76,8 +76,8 @@ export interface PacketGate {
 
 /**
  * Creates a PacketGate. `transport` is `native` for UDP. Any other transport carries the packets on a connection. If
- * `isGossip` is false, a packet is submitted for inspection only if the fence reports it as rejected, or reports that
- * it would be rejected.
+ * `isGossip` is false, the gate submits only two kinds of packet for inspection: those that it rejects and, at
+ * `observe`, those that `accept` would reject.
  */
 export function createPacketGate(
   context: FenceContext,
@@ -98,8 +98,8 @@ export function passedPacket({ header, memory, at, length, prefixed }: PacketGat
 }
 
 /**
- * This object also describes the current packet to the code that evaluates it (SeenFrame). That avoids allocating an
- * object for each packet.
+ * Implements PacketGate. The code that evaluates a packet needs a SeenFrame that describes the packet. The gate itself
+ * serves as that SeenFrame, which avoids allocating an object for each packet.
  */
 class Gate implements PacketGate, SeenFrame {
   memory: Uint8Array = NO_BYTES;
@@ -213,8 +213,8 @@ class Gate implements PacketGate, SeenFrame {
   }
 
   /**
-   * Whether a passing packet needs a presence check, which confirms that the member still has the destination address.
-   * A packet needs the check if it carries broadcasts and there is no recent confirmation.
+   * Whether the fence must check that the member is still at the destination address before it sends an allowed packet.
+   * The check is needed if the packet carries broadcasts and the address has not been checked recently.
    */
   #asksFirst({ isObserved }: Ruling, nowMs: number): boolean {
     return (
@@ -274,10 +274,10 @@ class Gate implements PacketGate, SeenFrame {
   }
 
   /**
-   * Whether to submit the current packet for inspection. A packet is always submitted if the fence reports it, as it
-   * does for every rejected packet. Inspection does not parse some packet types, and learns from them only which
-   * cluster label the sender uses. Such a packet is skipped if inspection has recently learned the same about that
-   * sender.
+   * Whether to submit the current packet for inspection. A packet that the fence reports, such as a rejected one, is
+   * always submitted. On some transports, inspection does not parse user messages, and notes only which cluster label
+   * their sender uses. Such a message is skipped if a recently inspected packet from that sender had the same label
+   * state.
    */
   #isWorthInspecting({ isReported }: Ruling, nowMs: number): boolean {
     if (!this.#isGossip) return isReported;
@@ -305,7 +305,7 @@ class Gate implements PacketGate, SeenFrame {
     this.#context.payload.packet(source, this.#packet, this.#bodyAt, this.#packetAt + this.bytes);
   }
 
-  /** Sets the fields that describe what to send for a passing packet. Returns false if nothing is left to send. */
+  /** Sets the fields that describe what to send for an allowed packet. Returns false if nothing is left to send. */
   #send({ decision: { rewrite }, isObserved }: Ruling): boolean {
     const payload = this.#payload;
     const labelled = rewrite === 'add' || (rewrite === 'keep' && this.state === 'own');
@@ -470,8 +470,9 @@ export class PacketPayload {
   }
 
   /**
-   * Prepares the second part of a split packet by stripping everything except the broadcasts. If the member has left
-   * the destination address, the broadcasts have already been stripped, and this returns false.
+   * Keeps only the packet's broadcasts. This prepares the second part of a split packet, whose urgent messages were
+   * sent earlier. Returns false if there is nothing to send, because `stripBroadcasts` has already removed the
+   * broadcasts. That happens if the member has left the destination address.
    */
   keepOnlyBroadcasts(): boolean {
     if (this.#part === 'vital') return false;

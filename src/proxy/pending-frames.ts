@@ -26,7 +26,10 @@ export const WAITING_MAX = 4_096;
 export const WAITING_PER_PEER_MAX = 64;
 /** The share of the queue that peers with a possibly spoofed address may use. */
 const UNREACHED_SHARE = 0.5;
-/** The rate limits on lookups, for peers with a real address and for all others. */
+/**
+ * The rate limits on lookups. REACHED applies to peers whose address is known not to be spoofed, and UNREACHED applies
+ * to all other peers.
+ */
 const REACHED_BURST = 100;
 const REACHED_PER_SECOND = 50;
 const UNREACHED_BURST = 40;
@@ -47,9 +50,10 @@ export const PRESENCE_VALID_MS = 200;
  */
 export const PRESENCE_WAIT_MS = 10_000;
 /**
- * How long a packet with a probe waits while the fence checks that the member still has its address. The time counts
- * from the start of the check. After this time the fence sends the packet without its broadcasts. The wait is short
- * because a late probe makes members suspect each other, and each suspicion causes more broadcasts that need a check.
+ * How long a packet that contains a memberlist probe may wait while the fence checks that the destination member still
+ * has its address. The time counts from the start of the check. When it expires, the fence sends the packet without its
+ * broadcasts. The wait is short because a late probe makes members suspect each other. Each suspicion then causes more
+ * broadcasts that need a check.
  */
 export const PROBE_WAIT_MS = 50;
 /**
@@ -59,7 +63,7 @@ export const PROBE_WAIT_MS = 50;
 const REMEMBERED_MAX = 4_096;
 
 /**
- * Whether looking up a peer can help. A lookup can help if the allowlist has DNS names or pods. It can also help if the
+ * Whether the fence has any way to look up a peer. That is the case if the allowlist has DNS names or pods, or if the
  * fence can verify a member by sending a ping that contains the member's name.
  */
 export function canAsk({ byListing, asksMembers }: Pick<AdmissionRules, 'byListing' | 'asksMembers'>): boolean {
@@ -67,7 +71,7 @@ export function canAsk({ byListing, asksMembers }: Pick<AdmissionRules, 'byListi
 }
 
 export interface PendingFramesOptions {
-  /** Whether looking up a peer can help (see the function `canAsk`). */
+  /** Whether the fence has any way to look up a peer (see the function `canAsk`). */
   canAsk(): boolean;
   /**
    * Whether the fence is still determining its initial stage. Until that stage is known, every frame waits, even if the
@@ -138,7 +142,10 @@ export class PendingFramesQueue implements PendingFrames {
   };
   /** The queued frames, in order of arrival. */
   #waiting: Waiting[] = [];
-  /** When the earliest wait ends. It is cached, because the engine reads it in every iteration of its loop. */
+  /**
+   * When the first queued frame times out. The value is cached, because the engine thread reads it in every iteration
+   * of its loop.
+   */
   #nextEndMs = Number.POSITIVE_INFINITY;
   readonly #ofPeer = new Map<string, number>();
   readonly #used = { frames: 0, bytes: 0, unreachedFrames: 0, unreachedBytes: 0 };
@@ -181,8 +188,9 @@ export class PendingFramesQueue implements PendingFrames {
       asked.isAnswered = true;
       if (asked.openUntilMs <= nowMs) continue;
       asked.openUntilMs = nowMs;
-      // A `presence` lookup confirms that a member still has its address. A busy process may read the reply late, so
-      // the result's lifetime counts from the start of the lookup.
+      // A `presence` lookup confirms that a member still has its address. If the process is busy, the reply may already
+      // be old when the process reads it. So the result expires a fixed time after the lookup started, not after it
+      // ended.
       asked.restsUntilMs = asked.about === 'presence' ? asked.atMs + PRESENCE_VALID_MS : nowMs + ASK_AGAIN_MS;
     }
     // A frame with `question` 0 has no lookup. It was only waiting for the fence to determine its initial stage.

@@ -3,7 +3,7 @@ import { BoundedTable } from '../core/gossip/bounded.ts';
 import { createTokenBucket } from './collections.ts';
 import type { Rejection } from './contract.ts';
 
-/** The token bucket parameters of each budget. */
+/** The size and the refill rate of each token bucket that limits the reports. */
 const BURST = 200;
 const PER_SECOND = 100;
 

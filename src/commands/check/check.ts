@@ -118,9 +118,9 @@ export async function checkCluster(options: CheckOptions): Promise<CheckReport> 
     ? await optional('ClusterRoleBindings (they reveal deleted gateways)', listAll(api, [INSTALLATIONS]))
     : [];
   const installation = installations?.[0];
-  // Some of the apps that Ringfence recognises can run without gossip. If the check tried to read their pods, its
-  // result could be "unknown" on every run. So it skips those pods, and only lists them as unchecked pods with a gossip
-  // port (strays.ts).
+  // Some of the apps that Ringfence recognises can run without gossip. Reading the pods of such an app could make the
+  // result "unknown" on every run. So unless a selector is set, the check does not read those pods. It only reports
+  // that they have a gossip port and were not checked (strays.ts).
   const readable = gateway.selector === undefined ? pods.filter((pod) => !knownAppOf(pod)?.mayNotGossip) : pods;
   const watched = withNamespaces(readable, namespaces);
   const survey = surveyPods(watched, gateway);

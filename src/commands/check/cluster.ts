@@ -17,7 +17,7 @@ export interface Facts {
   readonly rings: readonly CheckedRing[];
   /** What was read from each pod, keyed by `peerKey`. Pods that are not running have no entry. */
   readonly readings: ReadonlyMap<string, Reading>;
-  /** The pods outside all rings that `lookUpOtherPods` found. */
+  /** The pods that `lookUpOtherPods` found. They belong to none of the checked rings. */
   readonly otherPods: readonly Pod[];
   /**
    * Each ring's lowest stage, keyed by ring name. A ring has an entry only if gateways run a fence for every one of its
@@ -37,7 +37,7 @@ export interface Facts {
   readonly kubectl: string;
 }
 
-/** A peer that returned its member list to the check. */
+/** A peer whose member list `ringfence check` was able to read. */
 export interface Reader extends Peer {
   readonly ring: CheckedRing;
   readonly app: AppName;

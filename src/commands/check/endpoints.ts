@@ -40,7 +40,7 @@ export class PeerIndex {
     ]);
   }
 
-  /** The peers that the endpoint identifies. */
+  /** Returns the peers that are known to be at this address and port (`isPeerAt`). */
   at(endpoint: Endpoint): readonly Peer[] {
     return this.#byAddress.get(endpoint.address)?.filter((peer) => isPeerAt(peer, endpoint)) ?? [];
   }

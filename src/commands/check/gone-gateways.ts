@@ -27,8 +27,9 @@ const WITHOUT_OBJECT: CheckFinding = findingOf(
 );
 
 /**
- * Returns the findings, keyed by ring name. The gateways may have used a different pod selector from this check. The
- * check may then find a ring's GossipRing but none of its pods. The result includes such rings too.
+ * Returns a finding for each ring that may have lost its gateways, keyed by ring name. The gateways may have used a
+ * different pod selector from this check. The check may then find a ring's GossipRing but none of its pods. The result
+ * includes such rings too.
  */
 export function findGoneGateways({
   rings,
@@ -73,7 +74,7 @@ function judgeRing(
   const left = [...new Set(members.flatMap(({ pod }) => pod.node ?? []))].filter((node) => !served.has(node)).sort();
   if (left.length === 0) return undefined;
   return findingOf(
-    // The node may never have had a gateway, which is harmless at `observe`.
+    // The nodes in `left` may never have had a gateway. That is harmless if the ring is at `observe`.
     isOpen ? 'protection_unknown' : 'gateways_gone',
     `It has members on ${someOf(left)}, where no gateway is running. Leftover nftables rules may block new members, but removing the rules from only some nodes can split the ring. Run a gateway on every node that has a member (see the chart's nodeSelector, affinity and tolerations), or move the pods to other nodes.`,
   );

@@ -91,7 +91,7 @@ interface Store {
 }
 
 interface Values<Value> {
-  /** Indexed by the key in the store. */
+  /** Maps each key in dskit's KV store to its value. */
   readonly values: ReadonlyMap<string, Value>;
   /** Set if some keys could not be read. */
   readonly whyUnread: string | undefined;

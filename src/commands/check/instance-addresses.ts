@@ -14,7 +14,7 @@ import type { PeerIndex } from './endpoints.ts';
 import type { Instance, ListedMember } from './pages.ts';
 
 export interface AddressFacts {
-  /** The members that any pod of the ring lists. */
+  /** The members that at least one pod of the ring reports as alive. */
   readonly members: readonly ListedMember[];
   /** The ring's own peers. */
   readonly peers: PeerIndex;
@@ -22,8 +22,8 @@ export interface AddressFacts {
 }
 
 /**
- * All of `instances` must belong to one hash ring. Dead instances are ignored, because the fix for them is to forget
- * them, not to correct their address.
+ * Returns the instances that have registered a wrong address. All of `instances` must belong to one hash ring. Dead
+ * instances are ignored, because they need to be removed from the hash ring, not given another address.
  */
 export function wronglyAddressed(instances: readonly Instance[], facts: AddressFacts): readonly Instance[] {
   const { members, peers, nowS } = facts;

@@ -1,8 +1,9 @@
 /**
  * Finds foreign, unreachable and dead instances in dskit's hash rings, which the apps use to route their data. No I/O.
  *
- * If a hash ring instance has a pod but no member, the ring is `UNKNOWN` after 10 minutes. No instance counts as dead
- * while the ring is split or merged, or a member is cut off.
+ * An instance may have a pod but no memberlist member. Once such an instance has sent no heartbeat for 10 minutes, the
+ * check reports the memberlist ring as `UNKNOWN`. No instance counts as dead while the memberlist ring is split or
+ * merged, or while a member is cut off.
  */
 
 import { groupBy, groups } from '../../base/process/group-by.ts';
@@ -84,8 +85,8 @@ export interface InstanceVerdict {
 /**
  * The state of a hash ring instance that matches no memberlist member:
  *
- * - `dead`: its last heartbeat is too old for it to be expected back.
- * - `awaited`: its pod exists, but has not joined for a long time.
+ * - `dead`: its last heartbeat is so old that it is not expected to return.
+ * - `awaited`: its pod exists, but it has sent no heartbeat for more than RESTART_MAX_S.
  * - `unclear`: its last heartbeat is recent.
  * - `expiring`: the app will remove it from the hash ring automatically.
  * - `restarting`: it may still come back.
@@ -213,8 +214,8 @@ function deadFinding(dead: readonly Placed[], facts: InstanceFacts): CheckFindin
 /** Adds the commands that make the app forget the instances. */
 function withForgetting(finding: CheckFinding, instances: readonly Placed[], { kubectl }: InstanceFacts): CheckFinding {
   // Only the first COMMANDS_MAX commands are shown, and an instance needs one command for each hash ring that lists it.
-  // Group the commands by instance, so that the commands shown remove some instances from every hash ring. Otherwise
-  // they might remove every instance from only some hash rings.
+  // So keep each instance's commands together. A user who runs a truncated list then removes a few instances
+  // completely, instead of removing many instances partially.
   const entries = groups(instances, ({ id }) => id).flat();
   const all = entries.flatMap(({ id, ring: { page } }) => (page === undefined ? [] : forgetCommand(page, id, kubectl)));
   const commands = [...new Set(all)].slice(0, COMMANDS_MAX);

@@ -42,8 +42,8 @@ export type Evidence = 'run' | 'run on a kernel with the same modules missing' |
 type Support =
   | { readonly works: 'yes'; readonly evidence: Evidence }
   /**
-   * `because` gives the reason, as the end of a sentence about the platform. If `works` is `as its host`, the platform
-   * has no kernel of its own, so support depends on the host.
+   * `because` is a clause that gives the reason, such as "its kernel configuration has not been checked". The value `as
+   * its host` means that the platform has no kernel of its own, so support depends on the host.
    */
   | { readonly works: 'no' | 'unknown' | 'as its host'; readonly because: string; readonly evidence?: Evidence };
 

@@ -35,7 +35,9 @@ export class UnreachableError extends ApiError {
 
 export interface PodSession {
   get(path: string, limits: PageLimits): Promise<Page>;
-  /** Returns the server. Its `route` and `isTls` are known once the app has responded to a request. */
+  /**
+   * Describes the pod's HTTP server. The fields `route` and `isTls` are known once the app has responded to a request.
+   */
   server(): PodServer;
 }
 

@@ -17,9 +17,7 @@ const LOOPBACK = '127.0.0.1';
 /** The timeout for kubectl to open a port-forward. */
 export const START_MAX_MS = 10_000;
 
-/**
- * The limits on kubectl's text. The first limits the output that is kept. The second limits the error that is shown.
- */
+/** How much of kubectl's stdout and stderr is kept, and how much of its error message is shown. */
 const OUTPUT_MAX_CHARS = 4_096;
 const ERROR_MAX_CHARS = 200;
 

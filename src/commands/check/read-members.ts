@@ -13,8 +13,8 @@ import type { StrayApp } from './strays.ts';
 const LANES = 50;
 
 /**
- * Some apps appear to gossip, but are in none of the selected rings (strays.ts). The check queries this many pods of
- * such a stray app before it concludes that the app has no known status page.
+ * A stray app appears to gossip, but is in none of the selected rings (strays.ts). The check first queries this many of
+ * its pods. If none of them can be read, the check concludes that the app has no known status page.
  */
 const STRAY_SAMPLE = 2;
 
@@ -25,9 +25,8 @@ type Task = Peer & { readonly role: Role };
 const isRunning = ({ pod }: Peer): boolean => pod.running && !pod.leaving;
 
 /**
- * A pod can have several gossip ports, but dskit's status page describes only one. Returns the port that the check
- * assumes it describes: dskit's default port if the pod has it, and otherwise the first port that is not
- * Alertmanager's.
+ * A pod can have several gossip ports, but dskit's status page describes only one. This function guesses which one. It
+ * returns dskit's default port if the pod has it, and otherwise the first port that is not Alertmanager's.
  */
 function mainPort(ports: readonly number[]): number | undefined {
   return ports.includes(DSKIT_PORT) ? DSKIT_PORT : ports.find((port) => port !== ALERTMANAGER_PORTS.gossip);
@@ -49,7 +48,9 @@ export class MemberReader {
     this.#onProgress = onProgress;
   }
 
-  /** Reads the pods of `rings`, which are among `allRings`. */
+  /**
+   * Reads the pods of `rings`. `allRings` must include `rings`, and is used to find pods that gossip on several ports.
+   */
   readRings(rings: readonly CheckedRing[], allRings: readonly CheckedRing[], deadline: AbortSignal): Promise<void> {
     const peersByPod = groupBy(allRings.flatMap(peersOf), ({ pod }) => pod.uid);
     const taskOf = ({ pod, port }: Peer, role: Role): Task => {

@@ -23,7 +23,7 @@ export type AppName = 'dskit' | 'alertmanager' | 'cortex_alertmanager';
 
 /**
  * Why a pod is queried. `sibling`: the pod is in the same release as the members, but might not be a member itself.
- * `second_port`: the pod gossips on this port in addition to its main gossip port, which belongs to another ring.
+ * `second_port`: the pod gossips in several rings, and this query is not for the ring on its main gossip port.
  */
 export type Role = 'member' | 'sibling' | 'second_port';
 
@@ -81,8 +81,8 @@ interface App {
 }
 
 /**
- * The configuration endpoints of Mimir, Loki and Cortex, then Tempo, then Pyroscope. The full configuration is much
- * longer than the diff, so it is tried last.
+ * The configuration endpoints of Mimir, Loki and Cortex, then Tempo, then Pyroscope. `mode=diff` returns only the
+ * settings that differ from the defaults. The full configuration is much longer, so it is tried last.
  */
 const CONFIG_PATHS = [
   '/config?mode=diff',
@@ -124,7 +124,7 @@ const CORTEX_ALERTMANAGER: App = {
   readLabel: async () => ({ label: '', isVerified: true }),
 };
 
-/** Once `deadline` is aborted, the pod counts as unread. */
+/** Reads the pod's member list and cluster label. If `deadline` is aborted first, the result has the kind `unread`. */
 export async function readPodPages(client: PodClient, peer: Peer, role: Role, deadline: AbortSignal): Promise<Reading> {
   const { pod, port } = peer;
   const usesAlertmanagerPort = role === 'member' && port === ALERTMANAGER_PORTS.gossip;

@@ -26,8 +26,8 @@ export function reportedProblems(status: RingStatus): readonly CheckFinding[] {
 function headlineOf({ findings: headline, allFindings }: RingStatus): readonly Reported[] {
   if (headline === undefined) return [];
   const { kind, head, text } = headline;
-  // An older Ringfence release writes no finding code, and a newer one may write a code that this release does not
-  // know. In both cases, use the `kind` field as the code if it indicates a broken ring.
+  // The status has no finding code if an older Ringfence release wrote it. A newer release may write a code that this
+  // release does not know. In both cases, fall back to `kind`, provided that `kind` indicates a broken ring.
   const code = rowOf(headline).level === undefined && isBroken(kind) ? kind : headline.code;
   if (code === undefined) return [];
   const listed = allFindings?.find((one) => one.code === code);

@@ -1,6 +1,6 @@
 /**
- * Strays are pods that appear to gossip on a port that no selected ring covers. Strays that serve a member list are
- * checked as rings, and the others are only listed. No I/O.
+ * Strays are pods that appear to gossip on a port that no selected ring covers. If the check can read their member
+ * lists, it groups them into rings and checks those rings too. It only lists the other strays. No I/O.
  */
 
 import { groupBy, groups } from '../../base/process/group-by.ts';
@@ -103,8 +103,8 @@ export function findStrays({ survey, watched, searched }: StrayFacts): readonly 
 }
 
 /**
- * Sorts the apps that no selected ring covers. Some are checked as rings of their own, and the rest are only listed.
- * `selected` holds the rings that a gateway would find.
+ * Decides what to do with the apps that no selected ring covers. Some are checked as separate rings, and the rest are
+ * only listed. `selected` holds the rings that a gateway would find.
  */
 export function sortStrays(
   apps: readonly StrayApp[],

@@ -2,9 +2,9 @@
  * Compares the member lists of each ring with the cluster's pods. A ring is never reported as healthy if any of its
  * data could not be read. No I/O.
  *
- * A member of ring A can have the address of a pod of ring B. That alone does not prove a merge, because the address
- * may have been reused. The merge is proven only if that pod's member list also contains the member, or if the pod has
- * the member's name.
+ * Suppose that ring A lists a member whose address belongs to a pod of ring B. That alone does not prove a merge,
+ * because the address may have been reused. The merge is proven only if ring B's pod also lists the member, or has the
+ * same name as the member.
  */
 
 import { groups } from '../../base/process/group-by.ts';
@@ -147,8 +147,8 @@ function checkRing(ring: CheckedRing, cluster: Cluster): RingCheck {
 }
 
 /**
- * The findings that mean that the check may have missed a part of the ring. A hash ring instance that matches no listed
- * member may then still be alive in that part.
+ * With any of these findings, the check may have missed a part of the ring. If a hash ring instance then matches no
+ * listed member, it may still be alive in the missed part.
  */
 const WRONG_MEMBERS: readonly string[] = [
   'cut_off',
@@ -167,7 +167,10 @@ function isCovered(reported: CheckFinding, found: readonly CheckFinding[]): bool
   return found.some(({ code, kind }) => code === reported.code || (kind === reported.kind && kind !== 'unknown'));
 }
 
-/** Evaluates the hash rings and the partition rings. `known` holds the findings about the ring's members. */
+/**
+ * Checks dskit's hash rings and partition rings. `known` holds the findings that the check has already made about the
+ * ring's members.
+ */
 function judgeStore(
   ring: CheckedRing,
   cluster: Cluster,
@@ -197,9 +200,9 @@ function judgeStore(
 
 /**
  * Classifies the running pods that returned no member list. A pod that does not respond may be a member that is cut
- * off, so it goes into `unread`. A pod that definitely has no memberlist status page goes into `unread` only if a
- * member lists it. Otherwise it is some other pod of the release, such as a cache, or a component that never loads
- * memberlist.
+ * off, so it goes into `unread`. A pod that definitely has no memberlist status page goes into `unread` only if it
+ * appears in another pod's member list. If it does not appear, it is not a member. It may be a cache in the same Helm
+ * release, or a component that never loads memberlist.
  */
 function silentPods(
   ring: CheckedRing,
@@ -215,8 +218,8 @@ function silentPods(
     if (reading === undefined || reading.kind === 'read') continue;
     const isMember = members.has(peer);
     const isListed = listedPeers.has(peer);
-    // A pod that is selected as a member should serve the memberlist status page. If such a pod returns 404, conclude
-    // that it lacks the page only if other pods of the app do serve the page.
+    // A pod that is selected as a member should serve the memberlist status page. So a 404 from such a pod proves that
+    // it has no page only if other pods of the app do serve one.
     const lacksPage = (one: UnreadPod) => (isMember ? one.isNotFound === true && listed.length > 0 : one.hasNoPage);
     if (reading.kind === 'unread' && (isListed || !lacksPage(reading))) unread.push({ pod: peer.pod, ...reading });
     else if (isMember) idle++;

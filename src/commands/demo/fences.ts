@@ -199,7 +199,10 @@ export async function createFencedTransport(
   };
 }
 
-/** How long the loopback listener waits to match an accepted connection to one that the member dialled. */
+/**
+ * The member dials its fence through a loopback listener, the gate. The gate closes an accepted connection if it cannot
+ * confirm within this time that the member opened it.
+ */
 const GATE_TIMEOUT_MS = 2_000;
 
 interface Gate {

@@ -14,7 +14,7 @@ const LINE_CHARS_MAX = 200;
 export interface Narrator {
   /** Prints a line without a timestamp, such as a heading or a hint. */
   print(line: string): void;
-  /** Prints an event with a timestamp and its subject. */
+  /** Prints an event with a timestamp. `who` names what the event is about, such as a fence. */
   say(tone: Tone, who: string, what: string): void;
 }
 

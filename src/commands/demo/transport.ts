@@ -9,9 +9,12 @@ import { STREAMS_MAX } from './settings.ts';
 export interface Transport {
   /** Sends one packet. As usual with UDP, it is silently dropped if it cannot be sent. */
   sendPacket(to: Endpoint, packet: Uint8Array): void;
-  /** Replies to the sender of a packet that included no source address. */
+  /**
+   * Replies to the UDP source address of a ping. Use this if the ping names no reply address in its SourceAddr and
+   * SourcePort fields.
+   */
   answerPacket(to: Endpoint, packet: Uint8Array): void;
-  /** Opens a connection that allows half-open. The socket reports a failure through its 'error' event. */
+  /** Opens a TCP connection with `allowHalfOpen` set. The socket reports a failure through its 'error' event. */
   dial(to: Endpoint): Socket;
   /** Closes all sockets. Further calls do nothing. */
   stop(): Promise<void>;
@@ -19,9 +22,9 @@ export interface Transport {
 
 /** Receives a member's inbound traffic. */
 export interface Arrivals {
-  /** The receiver may keep the packet. */
+  /** Handles a UDP packet. The implementation may keep the buffer after the call returns. */
   packet(packet: Uint8Array, from: Endpoint): void;
-  /** Receives a connection that allows half-open. The receiver must close it. */
+  /** Handles a TCP connection, which has `allowHalfOpen` set. The implementation must close the connection. */
   stream(socket: Socket): void;
 }
 

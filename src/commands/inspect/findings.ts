@@ -76,7 +76,7 @@ export class Findings {
     else this.leftOut++;
   }
 
-  /** Removes an event that only suggested a merge, once a finding (a proof) has replaced it. */
+  /** Removes an observation that only suggested a merge. Called once a finding has proved what happened. */
   withdraw(subject: string): void {
     this.#observed.delete(subject);
   }

@@ -1,4 +1,7 @@
-/** Reconstructs the rings in a capture from its gossip: their members, keys and instances. Each label is one ring. */
+/**
+ * Reconstructs rings from the gossip in a capture: their members, KV keys and hash ring instances. Each cluster label
+ * counts as one ring.
+ */
 
 import { type FrameSource, type Tuple, tupleOf } from '../../core/gossip/gossip.ts';
 import { createGossipView, type GossipView } from '../../core/gossip/view.ts';
@@ -27,11 +30,14 @@ export interface Sender {
   evidence(what: string): Evidence;
 }
 
-/** The placeholder for both ends of a bare gossip packet from hex text, which has no addresses. */
+/**
+ * A hex dump may contain only a gossip payload, without an IP header. This text then replaces the source and
+ * destination addresses.
+ */
 export const NOBODY = '(hex text)';
 
 interface SenderOptions {
-  /** Undefined for a bare gossip packet from hex text. */
+  /** Undefined if the frame came from a hex dump that has only the gossip payload, and therefore no addresses. */
   readonly from: Endpoint | undefined;
   readonly label: Uint8Array;
   readonly transport: Transport;
@@ -176,7 +182,10 @@ export class Rings {
     );
   }
 
-  /** The number of members, keys and instances that were evicted. */
+  /**
+   * The total number of entries that the rings' tables evicted or could not store, such as members, KV keys and hash
+   * ring instances.
+   */
   evictions(): number {
     const counts = [...this.#rings.values()].flatMap(({ ring }) => Object.values(ring.evictions()));
     return counts.reduce((sum, count) => sum + count, 0);

@@ -90,8 +90,8 @@ async function* decompressed(chunks: AsyncGenerator<Uint8Array>): AsyncGenerator
 }
 
 /**
- * Opening a FIFO for reading blocks until the FIFO has a writer, and the process cannot exit while it is blocked. When
- * `signal` is aborted, this function therefore opens the FIFO for writing too, which unblocks the first call.
+ * Opens a FIFO for reading. That blocks until the FIFO has a writer, and the process cannot exit while it is blocked.
+ * So when `signal` is aborted, this function briefly opens the FIFO for writing, which ends the wait.
  */
 async function openFifo(file: string, signal: AbortSignal): Promise<Socket> {
   const write = () =>

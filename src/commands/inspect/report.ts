@@ -59,7 +59,7 @@ export interface FlowRow {
   readonly encrypted: Encryption;
 }
 
-/** How often each message type was seen; `unreadable` counts what could not be read. */
+/** The number of messages of each type. The key `unreadable` counts the messages that could not be decoded. */
 export type MessageCounts = Record<string, number>;
 
 /** `opened`: a gossip key decrypts the frame. `sealed`: no key does. */
@@ -78,7 +78,7 @@ export interface MemberRow {
    * The cluster label of the ring that lists the member. If two rings list the member, it has one row for each ring.
    */
   readonly label: LabelText;
-  /** Every cluster label of the gossip that reported this member as alive, with the same name, address and port. */
+  /** The cluster labels of all frames that reported this name, address and port as an alive member. */
   readonly labels: readonly LabelText[];
   readonly lastAt: string | null;
 }

@@ -334,7 +334,7 @@ export class CollectBudget {
   /** How many Collector objects discarded their buffered data because a size limit was reached. */
   refused = 0;
 
-  /** Whether a collector that holds `held` bytes may take `more`. */
+  /** Whether a buffer that already holds `held` bytes may grow by `more` bytes. */
   hasRoom(held: number, more: number): boolean {
     return held + more <= COLLECTED_MAX_BYTES && this.bytes + more <= COLLECTED_TOTAL_MAX_BYTES;
   }

@@ -81,7 +81,7 @@ export class Traffic {
     else this.#problems.set(key, { reason, sentence, source, destination, count: 1, first });
   }
 
-  /** The largest flows first. */
+  /** Returns the flows, starting with the one that has the most frames. */
   flows(): readonly FlowRow[] {
     return [...this.#flows.values()].toSorted((a, b) => b.frames - a.frames);
   }

@@ -62,9 +62,9 @@ export function rejoin(flags: PluginFlags, args: readonly string[]): Promise<num
 }
 
 /**
- * Runs a command that changes a ring. Any gateway can run it, because the gateway finds the ring's nodes itself. The
- * plugin always passes `--ring`, because the gateway would otherwise pick the ring on its own node. The plugin never
- * retries the command, because a failed attempt may already have taken effect.
+ * Runs a command that changes a ring. Any gateway can run the command, because every gateway can find the ring's nodes.
+ * Without `--ring`, a gateway would choose a ring from its own node, so the plugin always passes that flag. The plugin
+ * never retries the command, because a failed attempt may already have taken effect.
  */
 async function change(
   flags: PluginFlags,

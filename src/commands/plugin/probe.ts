@@ -26,7 +26,9 @@ const PRINT_OVERVIEW = `
   http.get('${DEFAULT_ADMIN}${OVERVIEW_PATH}', { signal }, (response) => response.pipe(process.stdout))
     .on('error', (error) => { console.error(error.message); process.exit(1); });`;
 
-/** Needs `pods/exec`, but not `pods/portforward`. */
+/**
+ * Probes a gateway with `kubectl exec`. This needs the RBAC permission for `pods/exec`, but not for `pods/portforward`.
+ */
 export function execProbe(cluster: Cluster): Probe {
   return async (pod: Pod, deadline: AbortSignal) => {
     try {
@@ -38,7 +40,10 @@ export function execProbe(cluster: Cluster): Probe {
   };
 }
 
-/** Needs `pods/portforward`, but not `pods/exec`. */
+/**
+ * Probes a gateway through a port-forward. This needs the RBAC permission for `pods/portforward`, but not for
+ * `pods/exec`.
+ */
 export function portForwardProbe(cluster: Cluster): Probe {
   const forwarder = kubectlForwarder(cluster, SYSTEM_CLOCK);
   return async (pod: Pod, deadline: AbortSignal) => {

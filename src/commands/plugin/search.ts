@@ -34,7 +34,10 @@ export interface SearchResult {
   readonly found: Gateway | undefined;
   /** The gateways that answered, but were not suitable. */
   readonly unsuitable: readonly Gateway[];
-  /** The gateways that come before `found` in the order of preference, and that failed or had not answered yet. */
+  /**
+   * The gateways that failed or had not answered when the search ended. If `found` is set, this lists only the gateways
+   * that come before it in the order of preference.
+   */
   readonly unresponsive: readonly Unresponsive[];
 }
 

@@ -33,7 +33,7 @@ interface AutoOptions {
   readonly on: boolean;
   /**
    * Returns the stage that the fence had before a user lowered it with `ringfence stage`, or undefined if no such
-   * command is in effect. Auto does not advance a fence that a user has lowered.
+   * command is in effect. A fence does not advance automatically after a user has lowered its stage.
    */
   loweredFrom(): Stage | undefined;
   settleMs(): number;
@@ -59,7 +59,7 @@ export interface Auto {
   stop(): void;
 }
 
-/** The reason why auto is waiting. It is logged when `key` changes. */
+/** The reason why the automatic stage change is waiting. The reason is logged when `key` changes. */
 interface WaitReason {
   readonly key: string;
   readonly text: string | undefined;

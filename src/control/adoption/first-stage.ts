@@ -18,8 +18,8 @@ export interface Predecessor {
   /** The `stage` setting in the replaced fence's configuration. */
   readonly configured: Stage | undefined;
   /**
-   * Whether the replaced fence may be at a different stage from its ring. If so, the new fence normally does not
-   * inherit the stage. It does so only if a user had lowered the replaced fence to that stage.
+   * Whether the replaced fence may be at a different stage from its ring. In that case, the new fence inherits the
+   * stage only if a user had lowered the replaced fence to that stage.
    */
   readonly isProvisional: boolean;
 }
@@ -29,11 +29,11 @@ export interface PodStart {
   readonly uid: string;
   /** Whether the pod's app was already running when the fence was created. */
   readonly foundRunning: boolean;
-  /** Whether this gateway has run any fence for the pod before, not necessarily this one. */
+  /** Whether this gateway has run a fence for the pod before, on any of the pod's gossip ports. */
   readonly wasGuarded: boolean;
   /**
-   * Whether the pod's last nftables rules were removed. The gateway removes a pod's rules if they block the pod's
-   * gossip, or if another program takes the pod's gossip port.
+   * Whether the gateway removed the nftables rules that it last installed in the pod. The gateway does that if the
+   * rules block the pod's gossip, or if another program takes the pod's gossip port.
    */
   readonly ranWithoutRules: boolean;
   /** Whether another program took the pod's gossip port and has since released it. */
@@ -59,8 +59,8 @@ export interface FenceStart {
   readonly predecessor?: Predecessor | undefined;
   readonly pod?: PodStart;
   /**
-   * Joins that the app attempted without success, and that the replaced fence had not yet retried. That fence's cluster
-   * label may have caused the failures, so the new fence takes over the retries.
+   * The app's failed attempts to join other members, if the replaced fence had not retried them yet. They may have
+   * failed because of the replaced fence's cluster label, so the new fence retries them.
    */
   readonly openJoins?: readonly Contact[] | undefined;
 }
@@ -139,8 +139,8 @@ export function firstStage(config: FenceConfig, facts: StartFacts): FirstStage {
 }
 
 function replacedState({ predecessor, pod }: StartFacts): Resumed | undefined {
-  // The replaced fence's stage may no longer be the ring's: for example, the ring may have advanced while the pod ran
-  // without nftables rules. A doubtful stage is inherited only if a user lowered the fence to it.
+  // The replaced fence may be at a different stage from its ring. For example, the ring may have advanced while the pod
+  // ran without nftables rules. When in doubt, inherit the stage only if a user lowered the replaced fence to it.
   const isDoubtful = predecessor?.isProvisional || pod?.ranWithoutRules;
   return isDoubtful && predecessor?.manualStep?.kind !== 'down' ? undefined : predecessor;
 }
@@ -152,10 +152,11 @@ function storedState({ name, label }: FenceConfig, { stateFile, pod }: StartFact
   const stored = { stage, origin: 'state_file', manualStep: stateFile.manualStepOf(name, label) } as const;
   if (pod === undefined) return stored;
   if (!pod.foundRunning || pod.ranWithoutRules) return undefined;
-  // Earlier Ringfence releases do not fence a pod's additional gossip ports. If such a release has run on this node
-  // since the stage was stored, the ring on the additional port had no fences during that time. There are two signs of
-  // this. The first is that this gateway has already run fences for the pod, but not this fence. The second is that the
-  // state file lacks the pod's UID, which earlier releases drop when they rewrite the file.
+  // Earlier Ringfence releases do not fence a pod's additional gossip ports. Such a release may have run on this node
+  // since the stage was stored, which would have left the ring on the additional port without fences. Either of these
+  // signs suggests that it did:
+  // - This gateway has already run fences for the pod, but none for this port.
+  // - The state file lacks the pod's UID. Earlier releases drop the UID when they rewrite the file.
   const mayHaveBeenSuspended = pod.isExtraPort && (pod.wasGuarded || stateFile.ringOf(name, label).podUid !== pod.uid);
   // A stored stage above `observe` may date from before a rollback. Ignore it if nothing shows that the ring has
   // advanced, or if the ring may have run without fences.
@@ -178,8 +179,9 @@ export function areFarApart(stages: readonly Stage[]): boolean {
 
 function defaultStage({ birthStage, floor }: FenceConfig, { pod, reached, peerStages }: StartFacts): Stage {
   const annotated = pod?.annotatedStage;
-  // If another program has used the gossip port, the gateway must test the pod's nftables rules again. That test runs
-  // only at the lowest stage. So ignore the GossipRing's stage (`reached`) until the peers' fences have been queried.
+  // If another program has used the gossip port, the gateway must test the pod's nftables rules again. The gateway runs
+  // that test only at `observe`. The GossipRing's stage (`reached`) may be higher, so ignore it until the peers' fences
+  // have been queried.
   if (pod?.wasPortTaken) return (peerStages && reached) ?? annotated ?? floor;
   return reached ?? annotated ?? (pod?.isRingNew ? birthStage : undefined) ?? floor;
 }

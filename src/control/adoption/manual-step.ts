@@ -4,7 +4,7 @@
  * Each fence has one record. A `--fleet` command gets a higher sequence number than every earlier command that its
  * issuer knows about. Gateways forward the records of `--fleet` commands to each other (modes/leader/fleet-steps.ts). A
  * command without `--fleet` gets no new number. The process that receives it reuses the number of the last `--fleet`
- * command that it knows about. Of these two commands, the one without `--fleet` counts as later.
+ * command that it knows about. If two commands share a number, the one without `--fleet` counts as later.
  *
  * If the order of two commands is unclear, the command that lowers the stage wins. If both lower it, the command with
  * the lower stage wins.
@@ -114,9 +114,9 @@ export interface Command extends StageTransition {
 
 /**
  * Returns a fence's new record of its last manual stage change, after the fence has applied a `ringfence stage`
- * command. `own` is the previous record. If the fence is already at the requested stage, only a forced command is
- * recorded. Such a command renews an existing `down` record. If the fence is at its lowest stage, the command creates a
- * new `down` record, which keeps the fence from advancing.
+ * command. `own` is the previous record. A record of the kind `down` keeps the fence from advancing. If the fence was
+ * already at the requested stage, only a forced command is recorded. Such a command renews an existing `down` record.
+ * If there is none, the command creates one only if the fence is at its lowest stage.
  */
 export function afterCommand(own: ManualStep | undefined, command: Command): ManualStep | undefined {
   const { from, to, isLowest, isFleet, order, goal } = command;
@@ -146,10 +146,10 @@ export function afterOtherChange(own: ManualStep | undefined, { from, to }: Stag
 
 /**
  * Returns a fence's new record of its last manual stage change, after the fence learns of the `--fleet` command `step`.
- * The fence is at `stage`, and the command does not require it to change stage. `own` is the previous record. A command
- * that raised the stage is never replayed. It only cancels an earlier `--fleet` command that lowered the stage. If
- * `own` comes from a command without `--fleet`, it may be more recent than `step`. So `own` is kept, unless `step`
- * lowered the stage. If both commands lowered the stage, the one with the lower stage wins.
+ * The fence is at `stage`, and does not need to change stage. `own` is the previous record. If `step` raised the ring's
+ * stage, the fence does not apply it late. Such a command only cancels an earlier `--fleet` command that lowered the
+ * stage. If `own` comes from a command without `--fleet`, it may be more recent than `step`. So the fence keeps `own`,
+ * unless `step` lowered the stage. If both commands lowered the stage, the one with the lower stage wins.
  */
 export function afterFleetStep(own: ManualStep | undefined, step: FleetStep, stage: Stage): ManualStep {
   const isLocalCommand = own !== undefined && !own.isFleet && own.kind !== 'ended';

@@ -18,7 +18,7 @@ import { objectionText, type Step } from './readiness/readiness.ts';
 import type { Situation } from './readiness/situation.ts';
 import { waitText } from './readiness/texts.ts';
 
-/** The sources that can set a stage. The list is fixed, because it is a metric label. */
+/** The sources that can set a stage. The list is fixed, because its entries are the values of a metric label. */
 const STAGE_ORIGINS = ['config', 'state_file', 'peers', 'default', 'api', 'auto', 'ring'] as const;
 export type StageOrigin = (typeof STAGE_ORIGINS)[number];
 
@@ -80,8 +80,8 @@ export interface StageMachine {
    */
   isManuallyLowered(): boolean;
   /**
-   * Whether a user's command advanced the fence to its current stage. This becomes false once the stage that the ring
-   * is meant to reach changes.
+   * Whether a user's command advanced the fence to its current stage. This becomes false when the configured target
+   * stage changes.
    */
   isManuallyRaised(): boolean;
   /**
@@ -94,7 +94,10 @@ export interface StageMachine {
    * characters escaped. Undefined if `auto` is off or the fence is at the highest stage.
    */
   waitsFor(): string | undefined;
-  /** Queries the other members' fences again, if the request depends on their responses. Has a timeout. */
+  /**
+   * Queries the other members' fences again, if their responses are needed to decide on the request. Waits for the
+   * responses only for a limited time.
+   */
   refresh(wanted: StageRequest): Promise<void>;
   /** Returns the refusal that the request would get now, or undefined if it would be allowed. */
   refusal(wanted: StageRequest): (StageAnswer & { readonly ok: false }) | undefined;
@@ -208,7 +211,8 @@ export function whyManualStepNeeded(
 }
 
 /**
- * Returns the addresses of the alive foreign members. A stage change may block these members and still count as safe.
+ * Returns the addresses of the foreign members that are alive or suspect. A stage change may block these members and
+ * still count as safe.
  */
 export function foreignAddressesIn(evidence: Situation['evidence']): readonly string[] {
   return evidence.filter((row) => isAliveOrSuspect(row) && isForeignMember(row)).map(({ address }) => address);

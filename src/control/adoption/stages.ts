@@ -97,8 +97,8 @@ export interface StageMachineOptions {
   /** Called after a change has taken effect. */
   onChange(change: StageChange): void;
   /**
-   * The `ringfence stage` commands for a ring are ordered. Returns the position of the last command that this process
-   * knows of.
+   * Returns the sequence number and time of the last `ringfence stage` command that this process knows of. These values
+   * determine the order of a ring's commands.
    */
   lastOrder?(): StepOrder;
   /**
@@ -122,16 +122,20 @@ export interface OwnedStageMachine extends StageMachine {
    */
   begin(stage: Stage, origin: 'peers' | 'default', by: string): Promise<void>;
   /**
-   * Moves the fence to its ring's stage without any safety check. Use this when the app has not opened its gossip port.
-   * If a user lowered the stage earlier and the ring has now advanced, the user's change no longer applies.
+   * Moves the fence to its ring's stage without any safety check. Call this method only while the app has not opened
+   * its gossip port. If the ring has advanced since a user lowered this fence's stage, the ring's stage overrides the
+   * user's change.
    */
   follow(stage: Stage, by: string): Promise<void>;
   /**
-   * Whether the fence chose its stage without its peers. This is true if `auto` has advanced the fence since startup
-   * because the app was the ring's only member. It becomes false when a peer's fence reports a stage.
+   * Whether `auto` has advanced the fence on the assumption that the app is the ring's only member. The result becomes
+   * false when a peer's fence reports a stage.
    */
   advancedAsSingleMember(): boolean;
-  /** Turns auto on or off. Turning it on cancels a manual step down, unless `keepsManualStepDown` is set. */
+  /**
+   * Turns `auto` on or off. If a user has lowered the stage, turning `auto` on lets the fence advance again, unless
+   * `keepsManualStepDown` is set.
+   */
   setAuto(on: boolean, keepsManualStepDown?: boolean): void;
   /** Starts auto's periodic checks. */
   start(): void;
@@ -192,7 +196,10 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
     options.onChange(change);
   };
 
-  /** Evaluates a request. Returns the evaluation of its step, and the refusal if there is one. */
+  /**
+   * Checks whether the requested stage change may go ahead. Returns the result of the safety check (`step`) and the
+   * refusal (`refused`), if there are any.
+   */
   const evaluate = (wanted: StageRequest) => {
     const no = (why: string, final: boolean, step?: Step) => ({ ok: false, from: stage, why, step, final }) as const;
     if (busy) return { step: undefined, refused: no(BUSY_WHY, false) };
@@ -240,9 +247,9 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
     }
     if (refused !== undefined) return refused;
     if (wanted.origin === 'api') recordCommand(wanted);
-    // When the configuration raises the stage, it overrides any earlier command that lowered the stage. This fence has
-    // received no such command, but a `--fleet` command may still be on its way. Record the override now, so that the
-    // late command does not lower this fence's stage.
+    // A higher stage in the configuration overrides any earlier command that lowered the stage. No such command is in
+    // effect at this fence, but an earlier `--fleet` command may still arrive late. Record the configuration change
+    // now, so that the late command does not lower this fence's stage.
     else if (wanted.origin === 'config' && isBelow(from, to) && limit() === undefined)
       manualStep = endedLocally(to, lastOrder());
     await enter({ from, to, origin: wanted.origin, force: wanted.force, by: wanted.by, step });

@@ -52,17 +52,17 @@ interface StarterOptions {
    */
   queryStages(addresses: readonly string[], onAnswer?: (stages: readonly Stage[]) => void): Promise<readonly Stage[]>;
   /**
-   * Applies the first stage. It is called again if that stage was the default and a fence responds later. `by` is a
-   * one-line reason.
+   * Puts the fence at its first stage. If the fence started at the default stage and a peer's fence responds later,
+   * this method is called again. `by` is a one-line reason for the stage.
    */
   begin(stage: Stage, origin: 'peers' | 'default', by: string): Promise<void>;
 }
 
 export interface Starter {
   /**
-   * Records that the fence is buffering a frame for the peer at `address`. `reached` is false if a single forged
-   * datagram could have caused the frame, and true if the peer is certainly real. The first frame for a real peer or an
-   * allowed address starts the timeout for deciding the stage.
+   * Records that the fence is buffering a frame for the peer at `address`. `reached` is true if the peer is certainly
+   * real, and false if the frame could be the result of one forged datagram. The first call for a real peer or an
+   * allowed address starts a timer. The fence decides its stage at the latest when that timer expires.
    */
   noteWaitingFrame(peer: { readonly address: string; readonly reached: boolean }): void;
   /**
@@ -140,9 +140,9 @@ export function createStarter(options: StarterOptions): Starter {
   };
   return {
     noteWaitingFrame({ address, reached }) {
-      // Ignore a datagram from an address that is not allowed, because it could be forged. A forged datagram could
-      // start the timeout for deciding the stage before the app is running. The timeout could then expire before the
-      // app dials its real peers.
+      // The first buffered frame starts a timer, and the fence decides its stage when that timer expires. A forged
+      // datagram could start the timer before the app is running, so that it expires before the app dials its real
+      // peers. So ignore a datagram that may be forged, unless its address is allowed.
       if (over || (!reached && !options.mayQuery(address))) return;
       cancel ??= clock.after(options.waitMs * DECIDE_AT_FRACTION, decide);
       if (!reached && unverifiedSenders.size < QUERIED_MAX) unverifiedSenders.add(address);

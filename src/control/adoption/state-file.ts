@@ -51,8 +51,9 @@ export interface StateFile {
   /** Returns the manual stage change that was stored together with the fence's stage. */
   manualStepOf(fence: string, label: Uint8Array): ManualStep | undefined;
   /**
-   * Returns the ring data that the state file contained for this fence at startup, however old the data is. Its times
-   * are converted to `clock`. The result is empty if the stored cluster label differs from `label`.
+   * Returns what this fence had stored about its ring when the process started, such as the members' addresses. The
+   * data is returned however old it is, with its times converted to `clock`. The result is empty if the stored cluster
+   * label differs from `label`.
    */
   ringOf(fence: string, label: Uint8Array): RingMemory;
   /**
@@ -302,7 +303,7 @@ const RINGS_MAX_BYTES = 3 * 1024 * 1024;
  */
 const FENCES_KEPT_MAX = 80;
 
-/** The maximum number of members at one address. */
+/** The maximum number of members that the file may list for one address. */
 const MEMBERS_MAX = 16;
 
 /** The data that a fence stores about its ring. */
@@ -389,8 +390,9 @@ function formatApp(app: LearnedLabel | undefined, stage: Stage): object {
 }
 
 /**
- * Parses an entry's `app` field: the label that the fence learned from its app, and the fence's real stage. Returns
- * undefined if the field is missing or corrupt.
+ * Parses an entry's `app` field, which holds the fence's stage and the cluster label that the fence learned from its
+ * app. This stage overrides the entry's own `stage` field, which may say `observe` for the sake of older releases.
+ * Returns undefined if `app` is missing or corrupt.
  */
 function readApp(value: unknown): { readonly app: LearnedLabel; readonly stage: Stage } | undefined {
   if (!isRecord(value) || typeof value['label'] !== 'string' || !/^(?:[0-9a-f]{2}){0,255}$/.test(value['label']))
@@ -411,8 +413,8 @@ function readApp(value: unknown): { readonly app: LearnedLabel; readonly stage: 
 }
 
 /**
- * Formats the ring data so that it fits in `maxBytes`. Joins are added first. The remaining space is filled with
- * addresses, most recent first.
+ * Formats the ring data so that it fits in `maxBytes`. The records of indirect joins (gossip/indirect-joins.ts) are
+ * added first. The remaining space is filled with addresses, most recent first.
  */
 function formatRing({ transport, appPort, podUid, joins, addresses }: RingMemory, maxBytes: number): object {
   let left = maxBytes;

@@ -51,11 +51,15 @@ export interface FenceAdoption {
    */
   lookUpPeer(peer: UnclearPeer): void;
   /**
-   * Called every few seconds. Logs peers that stopped sending the label, pings missing members, and checks possibly
-   * foreign members by pinging them and querying their fences. Resolves once all have responded or timed out.
+   * Called every few seconds. Logs the peers that have stopped sending the cluster label, and pings missing members. If
+   * a member may be foreign, this method pings that member and queries its fence. Resolves once every ping and query
+   * has been answered or has timed out.
    */
   watchPeers(): Promise<void>;
-  /** Asks the fences of a few peers that DNS lists for their stages. Has a timeout and never rejects. */
+  /**
+   * Picks a few of the peers that DNS lists, and asks their fences which stage they are at. Has a timeout and never
+   * rejects.
+   */
   peerStages(): Promise<readonly Stage[]>;
   /** Queries the other members' fences again (`Fleet.recheck`), and updates the evidence with their responses. */
   recheckFences(): Promise<boolean>;
@@ -251,9 +255,10 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
 }
 
 /**
- * Returns the addresses from which no DSCP marks arrive, or undefined if that is unknown. The app's own addresses are
- * left out, because members at those addresses are reached over loopback. Loopback traffic has no DSCP marks, and
- * bypasses the kernel fallback (the nftables rules that forward gossip while the fence is down).
+ * Returns the addresses from which no DSCP marks arrive, or undefined if that is unknown. Fences set these marks on
+ * their gossip. The kernel fallback (the nftables rules that forward gossip while the fence is down) uses them to
+ * detect reassigned addresses. The app's own addresses are left out, because members at those addresses are reached
+ * over loopback. Loopback traffic has no DSCP marks, and bypasses the kernel fallback.
  */
 function marksReport(
   mode: FenceConfig['mode'],
@@ -387,9 +392,9 @@ function startFromPeers(
 }
 
 /**
- * Returns a function that the caller must run periodically. It logs two kinds of address: those that the app still
- * sends to after their removal from DNS, and those that have stopped sending our cluster label. An address stays in the
- * second group until it sends the label again, so it cannot be missed between two runs.
+ * Returns a function that the caller must run periodically. The function logs addresses that DNS no longer lists, if
+ * the app still sends to them. It also logs addresses that have stopped sending our cluster label. Such an address
+ * stays on record until it sends the label again, so the function cannot miss it between two runs.
  */
 function createPeerChangeLogger(fence: FenceParts, evidence: FenceEvidence): () => void {
   const { name } = fence.config;

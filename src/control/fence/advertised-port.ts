@@ -52,9 +52,9 @@ export class AdvertisedPortCheck {
   }
 
   /**
-   * Requests the app's member table and passes it to the port check. Returns whether a table arrived. The table is not
-   * added to the fence's view of the members: gossip may be bypassing the fence, and a table obtained this way must not
-   * make a stage change look safe.
+   * Requests the app's member table, to check which port the app advertises. Returns whether a table arrived. The fence
+   * does not add the table to its own view of the members. Gossip may be bypassing the fence, and in that case the
+   * table must not make a stage change look safe.
    */
   async #requestTable(advertised: AdvertisedPort, { app }: ListenMode): Promise<boolean> {
     const fence = this.#fence;

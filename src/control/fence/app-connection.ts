@@ -44,8 +44,8 @@ export async function sendToApp<Answer>(
 }
 
 /**
- * Returns connection settings that match how the app's gossip leaves the fence at the current stage. At `observe`, the
- * fence does not replace the app's label.
+ * Returns connection settings that match the app's gossip as peers receive it at the current stage. At `observe`, peers
+ * receive the app's own cluster label, because the fence does not replace it.
  */
 export function wireConnection(
   fence: FenceParts,
@@ -68,8 +68,8 @@ export function unfencedConnection(fence: FenceParts, transport: Contact['transp
 }
 
 /**
- * Returns connection settings that match how the app's gossip leaves the fence. `labelMode` sets whether it carries the
- * label.
+ * Returns settings for a connection from the fence to a peer. They match the app's gossip as the fence forwards it.
+ * `labelMode` determines whether the connection carries the cluster label.
  */
 export function peerConnection(
   { config, context, labelModes, env: { clock, network }, tls }: FenceParts,

@@ -94,9 +94,9 @@ export class AppLabelWatch implements LearnedModes {
 
   /**
    * Called when the app does not respond to a peer's join. This suggests that the fence is wrong about the app's
-   * cluster label. An app that joins no peer sends no frame that would reveal its label, so the fence has to guess. It
-   * tries the ring's label, and it tries no label. A fence in a gateway also tries two more that the gateway supplies:
-   * the label of the peer's app, and any label that our app used in a failed join to that peer.
+   * cluster label. An app that joins no peer sends no frame that would reveal its label, so the fence has to guess. The
+   * fence pings the app with the ring's label, and also without a label. A gateway supplies two more guesses: the label
+   * of the peer's app, and any label that our app used in a failed join to that peer.
    */
   noteUnansweredJoin(contact: Contact): void {
     const { config, ring } = this.#fence;
@@ -123,9 +123,9 @@ export class AppLabelWatch implements LearnedModes {
 
   async #learn(label: Uint8Array, contact: Omit<Contact, 'atMs'>): Promise<void> {
     if (!this.#isUnexpected(label)) return;
-    // Send a ping with a wrong label, to test whether the app verifies labels. Only a dskit app can set a label without
-    // verifying it. Such an app responds whatever the ping's label is, so a response does not prove that the app uses
-    // `label`. The fence may have seen `label` in the traffic of another process in the same network namespace.
+    // A dskit app can set a cluster label without verifying the labels that it receives. No other app can. Such an app
+    // responds to a ping with any label, so its response does not prove that it uses `label`. Another process in the
+    // same network namespace may have sent `label` instead. To detect such an app, send it a ping with a wrong label.
     const takesAny =
       label.length > 0 && contact.transport === 'dskit' && (await this.#respondsToLabel(WRONG_LABEL, contact));
     const learned = learnedAt(this.#fence.context.snapshot().settings.stage, label, this.#learned);

@@ -69,9 +69,9 @@ export class FenceApp implements App {
     if (contact === undefined) return false;
     return this.#dedupe('', async () => {
       const answer = await this.table(contact).catch(() => undefined);
-      // At `accept`, the fence would reject a member table with more rows than `limits.pushPullNodes`. It reports that
-      // as a reason not to advance only once it sees the table in real gossip. Until then, using this copy could make
-      // advancing look safe, so ignore an oversized table.
+      // Ignore a member table with more rows than `limits.pushPullNodes`. At `accept`, the fence would reject such a
+      // table. But the table's size blocks a stage change only after the fence has seen the table in real gossip. Until
+      // then, the table that was read here could make advancing look safe.
       if (answer?.outcome !== 'table' || answer.rows.length > tls.streams.limits.pushPullNodes) return false;
       inspection.gossip?.appTable({ ...contact, atMs: env.clock.now() }, answer.rows);
       return true;
@@ -79,10 +79,10 @@ export class FenceApp implements App {
   }
 
   /**
-   * Reads the app's member table again if the fence's copy may be stale. The sign of that is a member that is listed as
-   * alive and is not on the allowlist, but that gossip no longer mentions. Such a member may have died unnoticed:
+   * Reads the app's member table again if the fence's copy may be stale. The copy may be stale if it lists an alive or
+   * suspect member that is not on the allowlist and no longer appears in gossip. Such a member may have died unnoticed:
    * gossip does not report the death of an app's last peer, or of a foreign member that the fence has removed. Without
-   * a fresh table, the fence would report that dead member as a merge for an hour.
+   * a fresh table, the fence would keep reporting a merge for an hour because of that dead member.
    */
   recheck(): void {
     const nowMs = this.#fence.env.clock.now();

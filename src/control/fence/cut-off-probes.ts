@@ -39,8 +39,8 @@ export async function examine(
     const cause = { code: 'refused', reason: 'peer_not_admitted', address, isTold: true } as const;
     return { fence: 'ours', reportedCause: { cause, isApp: false } };
   }
-  // A member can have two addresses. If the member behind this address is alive in gossip, this may just be the address
-  // that it does not gossip at.
+  // A member can have two addresses, and gossip at only one of them. If gossip shows the member as alive, we may simply
+  // be probing its unused address.
   const isHealthy = !isAppIsolated && fence.inspection.gossip?.stateOf(ofFence.member ?? '') === 'alive';
   if (isHealthy && ofFence.reportedCause === undefined) return { ...ofFence, reply: 'absent' };
   const labelMode = adoption.identity.labelMode();
@@ -75,7 +75,7 @@ export async function examine(
     return { ...ofFence, reply, takesLabel: labelled === 'answers' && !fence.config.isLabelShared };
   }
   // `lastRead` is the member table that an earlier probe read from this member. Reuse it only while the member still
-  // drops our pings. Once the member responds, the fence will retry the app's join. Before that, it must check again
+  // drops our pings. Once the member responds, the fence will retry the app's join, so it needs a fresh table to check
   // which member is at the address.
   if (lastRead !== undefined && reply === 'rebuffs') return { ...ofFence, reply, unfencedTable: lastRead };
   const table = await pushPull(bare, member, []);
@@ -96,10 +96,10 @@ export async function examine(
 }
 
 /**
- * Whether one of our ring's fences appears to be behind the address, which may belong to a load balancer. When an app
- * is cut off, its fence keeps pinging the addresses that the app dials, both with and without the cluster label. We
- * then receive a steady mix of labelled pings and rejected frames from an address that is not on the allowlist. Behind
- * a load balancer, this mix is the only sign of that fence.
+ * Whether another fence of our ring appears to be behind the address, which may belong to a load balancer. If that
+ * fence's app is cut off, that fence keeps pinging the addresses that its app dials, both with and without the cluster
+ * label. The local fence then receives a steady mix of labelled pings and rejected frames from an address that is not
+ * on the allowlist. A load balancer hides every other sign of the remote fence.
  */
 function hidesOurFence({ inspection: { gossip }, config, context }: FenceParts, suspicion: AddressFacts): boolean {
   const { address, isAdmitted, hasAliveMember, refusal } = suspicion;

@@ -30,9 +30,9 @@ export function composeCutOffWatch(
   vetoed: () => readonly VetoedJoin[],
 ): CutOffWatch {
   /**
-   * Maps address to member name, for each member that is known to have had a fence configured for this ring. The entry
-   * stays even if that fence stops. It is removed when the member leaves the ring, or when neither gossip nor DNS lists
-   * the member at that address.
+   * The names of the members that have had a fence for this ring, keyed by address. An entry stays even if the member's
+   * fence stops. It is removed when the member leaves the ring, or when neither gossip nor DNS lists the member at that
+   * address.
    */
   let guarded = new Map<string, string>();
   return new CutOffWatch({
@@ -180,7 +180,7 @@ function snapshotOf(
   };
 }
 
-/** Computes a value lazily. In a healthy ring these values are never needed. */
+/** Computes a value on first use. While the ring is healthy, the callers in this file never need their values. */
 function lazy<Value>(compute: () => Value): () => Value {
   let value: Value | undefined;
   return () => (value ??= compute());

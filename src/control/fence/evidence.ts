@@ -78,7 +78,10 @@ export interface EvidenceParts {
   stage(): Stage;
   labelModes(): Situation['labelModes'];
   admission(): Admission;
-  /** The other settings that affect whether a stage change is safe. They change together with `labelModes`. */
+  /**
+   * Returns further settings that affect whether a stage change is safe. A new configuration changes these settings and
+   * `labelModes` at the same moment.
+   */
   settings(): Pick<PolicySettings, 'shield' | 'shieldLimits' | 'unterminatedTls' | 'isLabelShared'> &
     Pick<FenceConfig, 'quarantine'>;
   /** The time since which the fence has known that the app is listening and that the data path works. 0 if unknown. */
@@ -147,9 +150,9 @@ export interface FenceEvidence extends AdoptionEvidence {
    */
   firstBlocker(): string | undefined;
   /**
-   * When DNS or the pod list stops listing a member, the member stays allowed for a grace period. After that, it stays
-   * allowed only if it has recently sent our cluster label. Returns the addresses of the members that will soon fail
-   * this test, so that the fence can ping them.
+   * Returns the addresses of the members that will soon stop being allowed, so that the fence can ping them. When DNS
+   * or the pod list stops listing a member, the member stays allowed for a grace period. After that, it stays allowed
+   * only if it has recently sent our cluster label.
    */
   leaversNeedingLabelProof(): ReadonlySet<string>;
   /**
@@ -169,8 +172,8 @@ export interface FenceEvidence extends AdoptionEvidence {
 }
 
 /**
- * Creates the collector of a fence's evidence. The time for which the fence has monitored its ring is counted from this
- * call. Uses no timers.
+ * Creates the object that collects a fence's evidence: the facts about the ring's other members. The fence counts as
+ * monitoring its ring from the moment of this call. Uses no timers.
  */
 export function composeEvidence(parts: EvidenceParts): FenceEvidence {
   const watchedSinceMs = parts.now();
@@ -355,7 +358,7 @@ class MemberRejections {
   }
 }
 
-/** The evidence at one moment, and the results computed from it. */
+/** A snapshot of the facts about the ring's other members (the evidence), and the results computed from those facts. */
 interface EvidenceSnapshot {
   readonly situation: Situation;
   readonly admission: Admission;
@@ -363,7 +366,10 @@ interface EvidenceSnapshot {
   readonly spare: ReadonlySet<string>;
   readonly idleAddresses: ReadonlySet<string>;
   readonly steps: Map<Stage, Step>;
-  /** The next three fields are computed on first use and cached, because clients can poll the admin API at any rate. */
+  /**
+   * Clients can poll the admin API at any rate. To limit the cost, the next three fields are computed on first use and
+   * then cached.
+   */
   fallbacks?: readonly LabelRegression[];
   leftListing?: readonly StaleDestination[];
   removable?: Removable;
@@ -458,9 +464,10 @@ function takeSnapshot(
     oversizeState: parts.oversizeState?.(),
     marks: parts.marks?.(),
     listing: listingOf(dns.sources()),
-    // If every member has a fence, the ring is monitored for only a short time before `enforce` (fully-fenced.ts). That
-    // is safe only if all the ring's pods and Services use the app's gossip port. Traffic to another port may bypass
-    // the sender's fence. Also, joins through a Service are so rare that a short time may not reveal them.
+    // If every member has a fence, the ring may advance to `enforce` after a shorter monitoring period
+    // (fully-fenced.ts). That is safe only if all the ring's pods and Services use the app's gossip port, because
+    // traffic to another port may bypass the sender's fence. Also, joins through a Service are rare, so none may happen
+    // during the shorter period.
     admitsOnlyPods:
       dns.admitsOnlyPods?.() === true &&
       [...evidence.filter(({ listed }) => listed), ...admission.services].every(({ port }) => port === local.port),

@@ -235,8 +235,8 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
       this.#incoming = undefined;
     }
     // If a user has lowered the stage, turning `auto` on normally lets the fence advance again. A gateway's fence is an
-    // exception, because its `auto` setting comes from the Helm chart's values, which apply to many rings. Those values
-    // must not turn filtering back on in a ring where someone turned it off.
+    // exception, because its `auto` setting comes from the Helm chart's values, which apply to many rings. Someone may
+    // have lowered one ring's stage to turn off filtering. A change to the shared values must not undo that.
     machine.setAuto(next.auto, this.ring.leader !== NO_LEADER);
     await this.#applyPolicy();
     return undefined;
@@ -282,9 +282,9 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
       foundRunning: env.foundRunning,
       clock: env.clock,
       sentOwnLabelRecently: proofs.sentOwnLabelRecently,
-      // A reload may enable both quarantine and `accept`, and its safety check must then run with quarantine on. So at
-      // `observe`, read the setting from the configuration that is being loaded. This is harmless, because quarantine
-      // has no effect on traffic at `observe`.
+      // A configuration reload may turn on quarantine and set the stage to `accept` at the same time. The safety check
+      // for that stage change must run with quarantine on. So at `observe`, read the setting from the configuration
+      // that is being loaded. This is harmless, because quarantine has no effect on traffic at `observe`.
       quarantine: () => (isObserving() ? this.incoming : this.config).quarantine,
       otherPods,
       pods: env.pods,
@@ -373,7 +373,8 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
   }
 
   #noteRejection(rejection: Rejection): void {
-    // Update the allowlist from gossip, which may have shown by now that several members share the rejected address.
+    // Recent gossip may show that several members share the rejected address. So update the allowlist from gossip
+    // first.
     if (isAboutPeer(rejection.reason)) this.adoption.admission.readGossip();
     const unlisted = rejection.reason === 'peer_not_admitted' && this.rules.admission.awaitsDns(rejection.peer.address);
     const noted = unlisted ? { ...rejection, unlisted } : rejection;
@@ -431,7 +432,7 @@ async function openSecrets(config: FenceConfig, { sink, clock, lastGoodFiles }: 
   return { keys, tls: await openCertificates(config, clock.wallNow, onFault, lastGoodFiles) };
 }
 
-/** Returns how long the frames of unknown peers may be buffered, and how many bytes of them. */
+/** Returns the time limit and the size limit for buffering frames from unknown peers. */
 function waitLimitsOf({ adoption }: FenceConfig): WorkerOptions['waits'] {
   return { waitMs: adoption.strangerWaitMs, bytesMax: adoption.strangerWaitBytes };
 }

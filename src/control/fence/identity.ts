@@ -1,7 +1,9 @@
 /**
- * Verifies which member is running at an IP address. The code answers three questions. Is the member that gossip lists
- * at the address still there? Is a member that the fence knew before it restarted at that address? Which members belong
- * to another ring? The fence pings a member by name, because memberlist ignores a ping for any other name.
+ * Verifies which member is running at an IP address. The fence pings a member by name, because memberlist ignores a
+ * ping for any other name. The code answers three questions:
+ * - Gossip lists a member at the address. Is that member still there?
+ * - Before the fence restarted, it knew a member at the address. Is that member still there?
+ * - Which members belong to another ring?
  */
 
 import { lacksListing } from '../../core/policy/admission.ts';
@@ -79,15 +81,17 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
   const round = () => (isStopped ? undefined : probes.pinger.round(labelMode()));
   const hasFenceOfRing = async (address: string) => {
     if (adminPort === 0 || isStopped) return false;
-    // The API server lists a new pod only some seconds after the pod starts. In the meantime, a gateway of the same
-    // Ringfence installation can confirm that it runs one of this ring's fences at the pod's address. The local fence
-    // then allows the address for at most a minute. This has a weakness: the pod may be deleted before it is listed, or
-    // its gateway may not have seen the deletion yet. The next owner of the address is then allowed for that time.
+    // The API server lists a new pod only some seconds after the pod starts. In the meantime, the new pod's gateway can
+    // confirm that it runs one of this ring's fences at the address. That gateway must belong to the same Ringfence
+    // installation. The local fence then allows the address for at most a minute.
+    //
+    // This has a weakness. The pod may be deleted before it is listed, or its gateway may not have seen the deletion
+    // yet. The local fence then allows the next owner of the address for up to that minute.
     const isUnlisted = lacksListing(context.admission(), address);
     const roster = isUnlisted ? fence.ring.leader.fencesAt(address) : undefined;
-    // The leader's list of fences still includes a deleted pod's fence for some seconds. So trust that list only if no
-    // earlier pod is known at the address. If the list does not settle the question, the new pod's own fence must
-    // respond on the admin port.
+    // After a pod is deleted, its fence stays on the leader's list for some seconds. So trust the list only if no
+    // previous pod is known to have had this address. Otherwise, or if the list has none of this ring's fences at the
+    // address, the new pod's fence must respond on the admin port.
     if (fencesOfRing(roster, fence.config).length > 0 && pods?.at(new Set([address])).length === 0) return true;
     const fences = fencesOfRing(await probes.queryAdmin(address), fence.config);
     return fences.some(({ installation }) => !isUnlisted || installation === fence.config.installation);
@@ -167,9 +171,9 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
     round,
     members: () =>
       gossip?.members(context.now()).flatMap((member) => {
-        // `lastHeardMs` is based on the source addresses of frames. It misses a member that shares an address with
-        // another member, or that sends from an address other than the advertised one. A ping contains the sender's
-        // name, so also count the member's last ping.
+        // The fence updates `lastHeardMs` by looking at each frame's source address. That does not work if the member
+        // shares its address with another member, or sends from an address that it does not advertise. A ping contains
+        // the sender's name, so also use the time of the member's last ping.
         const lastHeardMs = Math.max(member.lastHeardMs ?? 0, gossip.pingedMs(member.name));
         return member.app ? [] : { ...member, lastHeardMs };
       }) ?? [],

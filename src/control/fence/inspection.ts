@@ -37,8 +37,8 @@ import { appPortOf, createOwnAddresses } from './own-addresses.ts';
  */
 const QUARANTINE_SYNC_MS = 1_000;
 /**
- * The fence looks for signs of merged rings only once per this many checks of the quarantine rules. The search scans
- * every table, which takes 17 ms for 10,000 members.
+ * On every third check of the quarantine rules, the fence also searches for signs of merged rings. The search runs less
+ * often because it scans every table, which takes 17 ms for 10,000 members.
  */
 const SYNCS_PER_FINDINGS_CHECK = 3;
 
@@ -105,7 +105,7 @@ interface InspectionOptions {
   replacedLabel(): Uint8Array | undefined;
   appDemands(): AppDemands;
   isAdmitted(address: string): boolean;
-  /** Whether the app has not opened its gossip port yet. */
+  /** Returns true if the app has not opened its gossip port yet. */
   hasNoListener(): boolean;
   /** Receives an escaped excerpt of each inspected frame. */
   onExcerpt(source: FrameSource, text: () => string): void;
@@ -246,9 +246,9 @@ function decrypterOf(keys: GossipKeys, fit: KeyFit, options: InspectionOptions):
  */
 function sealLabelOf(source: FrameSource, { config, replacedLabel }: InspectionOptions): Uint8Array {
   const appLabel = replacedLabel();
-  // The fence replaces a request's label before it forwards the request. For a response, `source.label` is still the
-  // request's original label, but the responder encrypted with the new one. That is the ring's label if a peer
-  // responded, and the app's own label if the app responded.
+  // For a response, `source.label` is the label that the request had originally. But the fence replaced that label
+  // before it forwarded the request, and the responder encrypted with the replacement. So a peer's response uses the
+  // ring's label, and the app's response uses the app's own label.
   if (source.answer && appLabel !== undefined) return isFromPeer(source) ? config.label : appLabel;
   // A frame without a label header may still have been encrypted with the label: responses never have the header, and a
   // fence may have stripped it. So assume the ring's label.
@@ -292,9 +292,9 @@ function createInspector(
   const treated = (source: FrameSource, isEncrypted: boolean) =>
     asAppTreats(source, isEncrypted, appDemands(), isAdmitted);
   const budget = { ...STREAM_BUDGET, sealedBytes: ENCRYPTED_BUFFER_MAX_BYTES };
-  // Whether the frame is inbound gossip for an app that has never opened its gossip port. Joining members send their
-  // tables to such pods too, but the fence must ignore them. No later gossip would update those tables, so members that
-  // die would still look alive, and would be taken for foreign members.
+  // Whether the frame is inbound gossip for an app that has never opened its gossip port. A joining member sends its
+  // member table to such an app too, but the fence must ignore the table. No later gossip would update the fence's
+  // copy. So a member that died would still look alive, and the fence would mistake it for a foreign member.
   const isUndelivered = (source: FrameSource) =>
     source.direction === 'inbound' && !source.answer && isOwnGossip(source) && hasNoListener();
   return {

@@ -18,9 +18,9 @@ export function createKernelFallbackSync(
   const { mode } = fence.config;
   let published: KnownAddresses | undefined;
   /**
-   * The addresses that the members had when gossip last passed through the fence. On a host, gossip may have been
-   * blocked since boot, so the fence may never see a member. The fence needs known addresses to detect that gossip is
-   * blocked. So on a host, this list starts with the addresses from the state file.
+   * The addresses that the members had when gossip last passed through the fence. On a host, another program may have
+   * kept gossip from reaching the fence since boot, so the fence may never see a member. To detect that fault, the
+   * fence needs to know some addresses. So on a host, this list starts with the addresses from the state file.
    */
   let seen: readonly string[] =
     mode.kind === 'transparent' && mode.host !== undefined ? before.addresses.map(({ address }) => address) : [];
@@ -31,8 +31,9 @@ export function createKernelFallbackSync(
     const known = evidence.knownAddresses();
     const isBlocked = fence.path.isBlocked?.() === true;
     hasHadMembers ||= known.members.length > 0;
-    // While gossip is blocked, the fence hears from no members and would eventually forget them. So keep the last list
-    // of members. During that time, the fence can learn of new members only from the app's member table.
+    // While a fault keeps gossip from passing through the fence, the fence hears from no members and would eventually
+    // forget them. So keep the last list of members. Until the fault ends, the fence can learn of new members only from
+    // the app's member table.
     if (hasHadMembers && !isBlocked) seen = known.members;
     if (isBlocked && fence.context.now() >= tableDueMs) {
       tableDueMs = fence.context.now() + TABLE_EVERY_MS;

@@ -13,8 +13,9 @@ import type { FenceParts } from './parts.ts';
 import type { KernelPathState } from './state.ts';
 
 /**
- * The maximum age of the member table while the kernel path is open. The app may forget a member 30 s after that member
- * has left, and the fence must learn that the member left before then.
+ * How often the fence must read the app's member table while the kernel path is open. The app may remove a member from
+ * that table 30 s after the member has left. The fence must read the table within those 30 s to learn that the member
+ * left.
  */
 export const TABLE_EVERY_MS = 20_000;
 
@@ -32,8 +33,8 @@ export class KernelPath {
   /** When the fence must next read the app's member table, or 0 while the kernel path is closed. */
   #tableDueMs = 0;
   /**
-   * Whether the fence may have missed gossip: the kernel path has been open, and no member table has been read since it
-   * closed.
+   * Whether the fence may have missed gossip that bypassed it on the kernel path. Set when the path opens. Cleared once
+   * the path has closed and the fence has read the app's member table again.
    */
   #hasMissedGossip = false;
 
@@ -57,8 +58,8 @@ export class KernelPath {
 
   /**
    * Opens or closes the kernel path. Call it every few seconds. `isResting` means that the ring is healthy and
-   * unchanged (scan-throttle.ts). In that case, an open kernel path is re-evaluated only when the next member table is
-   * due, or when quarantine has removed something.
+   * unchanged (scan-throttle.ts). In that case, the fence re-evaluates an open kernel path only when it is time to read
+   * the app's member table again, or when quarantine has removed something from gossip.
    */
   reconcile(isResting = false): void {
     const { config, rules } = this.#fence;
@@ -73,8 +74,9 @@ export class KernelPath {
     const isOpen = this.#why === undefined;
     if (isOpen !== (rules.current.isKernelPathOpen ?? false)) void this.#fence.setRules({ isKernelPathOpen: isOpen });
     this.#tableDueMs = isOpen ? tableMs + Math.min(TABLE_EVERY_MS, windowMs / 2) : 0;
-    // Read one more member table after the path closes. While the path was open, the fence saw only a sample of gossip
-    // and may have missed a member's join. That member would appear to be split off.
+    // While the kernel path was open, the fence saw only a sample of gossip and may have missed a member's join. That
+    // member would appear to be split off from the ring. So read the app's member table once more after the path
+    // closes.
     const isDue = isOpen ? nowMs > this.#tableDueMs : this.#hasMissedGossip;
     this.#hasMissedGossip ||= isOpen;
     if (isDue) void this.#readTable();

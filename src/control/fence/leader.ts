@@ -22,16 +22,19 @@ export interface RingLeader {
   stages(): readonly Stage[];
   /** The ring's target stage, if it has one. */
   targetStage(): Stage | undefined;
-  /** Whether no leader has ever seen a fence of the ring, as is the case right after installation. */
+  /**
+   * Whether the ring is new, as it is right after installation. A ring is new until a leader has seen one of its
+   * fences.
+   */
   isNew(): boolean;
   /** The fences at the address, if their gateway has reported them recently. */
   fencesAt(address: string): AdminAnswer | undefined;
   /** When the leader collected what `fencesAt` returns. */
   gatheredMs(): number;
   /**
-   * Returns cluster labels that the local app might be using. The fence uses them as candidates when it learns the
-   * app's label. The result starts with the labels that the apps at `address` are known to use. It continues with the
-   * labels of rejected joins: joins that the ring's pods sent, and that the fences at `address` rejected.
+   * Returns cluster labels that the local app might be using. The fence tries them when it learns the app's label. Each
+   * fence at the peer's `address` contributes the label of its own app, if known. It also contributes the labels of any
+   * joins that it rejected from the ring's pods.
    */
   appLabelsAt(address: string): readonly Uint8Array[];
   /** The gateways on the nodes that have pods of the ring. The list is kept while the leader is down. */

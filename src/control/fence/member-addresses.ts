@@ -21,8 +21,8 @@ import { type MissingMember, missingAmong } from '../identity/missing-members.ts
 import type { FenceState } from './state.ts';
 
 /**
- * Gossip from an address that DNS or the API server lists shows which member runs there. This evidence is valid for
- * this long.
+ * When a member gossips from an address that DNS or the API server lists, the fence assumes for this long that the
+ * member runs there.
  */
 const SENDER_VALID_MS = 600_000;
 
@@ -41,8 +41,8 @@ export interface MemberBehindNat extends Tuple {
 
 export class MemberAddresses {
   /**
-   * The addresses that DNS or the API server lists, but that belong to no alive member. Every known address of a member
-   * counts, not just the one that it advertises.
+   * The addresses that DNS or the API server lists, but that belong to no alive member. An address belongs to a member
+   * if the member advertises it, or is known to run there behind NAT.
    */
   readonly missing: readonly MissingMember[];
   readonly behindNat: readonly MemberBehindNat[];
@@ -79,9 +79,10 @@ export class MemberAddresses {
   }
 
   /**
-   * Whether it is harmless that `name` appears at `address`, and so not a sign of another ring. `name` identifies a
-   * member or a hash ring instance, which must be known to have that address. In addition, that member or instance must
-   * either be this fence's app or have an allowed address.
+   * Whether there is a harmless explanation for seeing `name` at `address`, so that it is no sign of another ring.
+   * `name` identifies a member or a hash ring instance. Two things must be true:
+   * - The member or instance is known to have that address.
+   * - It is this fence's app, or it has an allowed address.
    */
   explains(name: string, address: string): boolean {
     if (this.isApp(name, address)) return true;

@@ -36,14 +36,15 @@ export function mergeWarningsOf(fence: FenceState, nowMs: number): readonly Merg
     if (kind === 'member') {
       if (gossip.member(name)?.mayHaveLeft) return true;
       // A node may masquerade a foreign member's traffic, so an allowed source address does not prove that a member is
-      // ours. If the member first appeared in another ring's member table (`broughtBy`), require a second sign. Either
-      // the member advertises an unusable address, or the member's fence confirms its identity.
+      // ours. If the member first appeared in another ring's member table (`broughtBy`), require more evidence. Either
+      // the member's fence confirms its identity, or the member advertises an address that cannot lead to it, such as a
+      // loopback address or our own app's address.
       return addresses.explains(name, ip) && (broughtBy === undefined || isUnusable || confirmed.has(name));
     }
     if (addresses.explains(name, ip) || isHostLocal(ip) || wrongIds.has(JSON.stringify([key, name]))) return true;
-    // If an instance has the ID of one of our verified members, it belongs to that member, even if its address is
-    // unexpected. The member overwrites its instance with every heartbeat. So if another ring had written the address,
-    // the member would have replaced it before the warning's grace period ended.
+    // If a hash ring instance has the ID of one of our verified members, it belongs to that member, even if its address
+    // is unexpected. The member overwrites its instance with every heartbeat. If the unexpected address came from
+    // another ring, a heartbeat would have corrected it before the warning's grace period ended.
     return fromOtherRing !== true && addresses.isVerifiedMemberId(name);
   };
   return gossip.warnings(nowMs, { skips: isExplained });

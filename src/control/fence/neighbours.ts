@@ -1,6 +1,6 @@
 /**
- * Sets up the search for other rings' members (identity/neighbours.ts) for one fence. The search uses that fence's
- * network access and its view of the ring.
+ * Creates one fence's `Neighbours` (identity/neighbours.ts), which finds the members that belong to another ring's
+ * pods. It uses that fence's network access and its view of the ring.
  */
 import { Neighbours } from '../identity/neighbours.ts';
 import { pingAs } from '../probe/ping.ts';
@@ -9,15 +9,18 @@ import type { FenceAdoption } from './adoption.ts';
 import { unfencedConnection } from './app-connection.ts';
 import type { FenceParts } from './parts.ts';
 
-/** Returns undefined outside of a gateway, and while inspection is off. */
+/**
+ * Creates the fence's `Neighbours`. Returns undefined if the fence does not run in a gateway, or if gossip inspection
+ * is off.
+ */
 export function composeNeighbours(fence: FenceParts, { own }: FenceAdoption): Neighbours | undefined {
   const { pods, podHasAddress: hasAddress, clock } = fence.env;
   const { gossip } = fence.inspection;
   const { now, admission } = fence.context;
   const { port } = own;
   if (pods === undefined || hasAddress === undefined || gossip === undefined) return undefined;
-  // Another ring can only have gossiped with the app while the app had no fence. So that ring is known to accept the
-  // app's unmodified traffic, and the probes imitate that traffic.
+  // If another ring has gossiped with the app, it did so while the app had no fence. That ring therefore accepts
+  // traffic in the form that the app itself sends. So send the pings and push/pulls below in that form too.
   const bare = () => unfencedConnection(fence, fence.app.transport() ?? 'native');
   return new Neighbours({
     ring: fence.config.cluster,

@@ -14,8 +14,8 @@ export interface OwnAddresses {
 }
 
 /**
- * `now` returns the time in milliseconds. The interface addresses are cached, and reloaded on demand when the cache has
- * expired.
+ * Creates the check for our own addresses. It caches the addresses of the network interfaces, and reloads them on
+ * demand once the cache has expired. `now` returns the time in milliseconds.
  */
 export function createOwnAddresses(
   mode: ListenMode | TransparentMode,

@@ -15,14 +15,14 @@ import type { FenceParts } from './parts.ts';
 export const MEMBERS_PER_INTERVAL = { usual: 2, max: 1_000 } as const;
 
 /**
- * A fence does less work while its ring is healthy and unchanged (scan-throttle.ts). Its rounds of probes then start at
- * least this many `probeInterval`s apart.
+ * A fence does less work while its ring is healthy and unchanged (scan-throttle.ts). In that state, at least
+ * REST_FACTOR times `probeInterval` passes between the starts of two rounds of member probes.
  */
 export const REST_FACTOR = 3;
 
 /**
- * For how many rounds all members are probed after a stage request, so that a retry of the request finds fresh
- * responses.
+ * After a stage change is requested, the fence probes all members for at least this many rounds. If the request is
+ * repeated, fresh responses are then available.
  */
 export const REQUEST_ROUNDS = 12;
 
@@ -34,8 +34,8 @@ export const REQUEST_ROUNDS = 12;
 export const WAITING_MS = { period: 20 * 60_000, asking: 2 * 60_000 } as const;
 
 /**
- * Whether the fence should move to a higher stage, and is able to. It should if its target stage is higher or, without
- * a target, if it advances automatically (`auto`).
+ * Whether the fence should move to a higher stage, and is able to. A fence with a target stage should move if that
+ * target is higher. A fence without a target should move if it is in `auto` mode.
  */
 export function isAdvancing(
   { config, ring }: Pick<FenceParts, 'config' | 'ring'>,
@@ -64,7 +64,8 @@ export interface PaceSources {
   members(): number;
   isResting(): boolean;
   /**
-   * Whether the leader wants to advance the ring to the next stage, and nothing in the cached responses blocks that.
+   * Whether the leader wants to advance the ring to the next stage, and the members' cached responses to probes show no
+   * obstacle.
    */
   isStepAwaited(): boolean;
 }
@@ -88,8 +89,8 @@ export class Pace {
     this.#sources.probeIntervalMs * Math.max(1, this.#sources.members() / MEMBERS_PER_INTERVAL.max);
 
   /**
-   * How long a response stays valid. This is long enough to probe every member again, even at the slower pace of a
-   * healthy ring. A stage change requires more recent responses.
+   * How long a member's response to a probe stays valid. This is long enough to probe every member again, even at the
+   * slower pace of a healthy ring. A stage change requires more recent responses.
    */
   readonly responseTtlMs = (): number =>
     answerLifeMs(this.intervalMs()) + (REST_FACTOR + 2) * this.#sources.members() * this.#sources.probeIntervalMs;
@@ -110,8 +111,8 @@ export class Pace {
   /** Records that a stage change was requested at this fence. */
   noteRequest(): void {
     const { now, stage, settleMs } = this.#sources;
-    // Keep probing all members until the request is retried. If the request is refused, a fence in `auto` mode retries
-    // it within 1.5 times `settleMs`.
+    // The stage change may be refused, and then requested again. Keep probing all members until then. A fence in `auto`
+    // mode repeats its request within 1.5 times `settleMs`.
     this.#request = { from: stage(), untilMs: now() + Math.max(REQUEST_ROUNDS * this.intervalMs(), 2 * settleMs) };
   }
 
@@ -123,8 +124,8 @@ export class Pace {
     const totalMs = last?.from === from ? last.totalMs + (isAwaited ? nowMs - last.checkedMs : 0) : 0;
     this.#awaited = { from, totalMs, checkedMs: nowMs };
     if (this.#request?.from === from && nowMs < this.#request.untilMs) return true;
-    // A stage change needs fresh responses on all nodes at once. So use the time of day, which makes all nodes probe
-    // during the same minutes.
+    // A stage change needs fresh probe responses on all nodes at once. So derive the schedule from the wall clock,
+    // which makes all nodes probe during the same minutes.
     const isTime = nowMs % WAITING_MS.period < Math.max(WAITING_MS.asking, 3 * this.intervalMs());
     return isAwaited && (isTime || totalMs < WAITING_MS.period);
   }

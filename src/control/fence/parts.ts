@@ -65,8 +65,8 @@ export interface FenceEnv {
   /** The network namespace of the app. */
   readonly network: Network;
   /**
-   * Whether the API server lists the address for a member of any ring. If so, the local fence may query the fence at
-   * that address for its cluster label, even if the address is not on the allowlist.
+   * Whether the address belongs to a member of any ring, according to the API server. If so, the local fence may ask
+   * the fence at that address for its cluster label, even if the address is not on the allowlist.
    */
   readonly isPod?: (address: string) => boolean;
   readonly podAt?: GatewayState['podAt'];
@@ -79,7 +79,8 @@ export interface FenceEnv {
   /** At a gateway: the UID of the app's pod. */
   readonly podUid?: string;
   /**
-   * The data that each of the app's fences starts with, such as the state of the fence that it replaces. Keyed by ring.
+   * The initial data for each fence of this app, keyed by ring name. For example, a new fence takes over the state of
+   * its predecessor.
    */
   readonly starts?: ReadonlyMap<string, FenceStart>;
 }
@@ -118,8 +119,8 @@ export interface LearnedModes {
    */
   of(config: FenceConfig): AppModes;
   /**
-   * Updates what the fence has learned about which of the app's frames carry the cluster label, to match a new stage.
-   * Call this before you apply that stage to the rules.
+   * The stage affects whether the fence expects the ring's gossip to carry the cluster label (the learned value of
+   * `wire`). This updates that value for a new stage. Call it before you apply that stage to the rules.
    */
   enter(stage: Stage): void;
   /**
@@ -130,7 +131,8 @@ export interface LearnedModes {
 }
 
 /**
- * The parts of a fence that its components can use. `path` does not exist until the fence has created the components.
+ * The state and services that a fence shares with its components. The fence creates `path` after the components, so a
+ * component must not use `path` while it is being constructed.
  */
 export interface FenceParts {
   readonly ring: FenceRing;
@@ -138,8 +140,9 @@ export interface FenceParts {
   /** The configuration that the fence currently uses. */
   readonly config: FenceConfig;
   /**
-   * While `reconfigure` runs, this is the new configuration. Otherwise it is `config`. The fence checks a new stage
-   * against two things in this configuration: which frames carry the cluster label, and the highest supported stage.
+   * The new configuration while `reconfigure` runs, and the same as `config` at other times. The fence checks a stage
+   * change against this configuration, which determines the highest supported stage and which frames carry the cluster
+   * label.
    */
   readonly incoming: FenceConfig;
   readonly firstStage: FirstStage;

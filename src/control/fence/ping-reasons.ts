@@ -31,10 +31,10 @@ export function isProofExpiring(
   { nowMs, windowMs, stage, labelModes }: Situation,
 ): boolean {
   // Advancing to `enforce` requires a recent labelled frame from every member. If the apps set the cluster label
-  // themselves, the reports about the ring need those frames too.
+  // themselves, the fence also needs such frames in order to report on the ring.
   const isDemanded = stage === 'label' || labelModes.sends === 'own' || labelModes.wire === 'own';
   const matters = isDemanded || (ownMs > 0 && (leaving || fence?.outcome !== 'fence'));
-  // Only the response to a UDP ping carries a cluster label. So return false for a member that has never been pinged
-  // over UDP.
+  // A ping can provide a labelled frame only over UDP, because TCP responses carry no cluster label. So return false
+  // for a member that has never been pinged over UDP.
   return matters && nowMs - Math.max(ownMs, probe?.packet?.askedMs ?? nowMs) > PROOF_RENEWED_AFTER * windowMs;
 }

@@ -20,7 +20,7 @@ const SHARED_MAX_AGE_FRACTION = 0.8;
 export interface Probes {
   /** Pings the members in rounds. */
   readonly prober: Prober;
-  /** Queries the members' fences in rounds. */
+  /** Periodically queries the admin APIs of the other members' fences. */
   readonly fleet: Fleet;
   /** `pinger` and `queryAdmin` are for one-off probes. */
   readonly pinger: Pinger;
@@ -97,10 +97,10 @@ export function createProbes(
     stageSinceMs,
     ask: queryAdmin,
     leader: ring.leader,
-    // Whether to query other fences with the short timeout. The fence buffers the app's frames during these queries. If
-    // a NetworkPolicy blocks the admin port, the queries last until the timeout. If the app was already running, the
-    // other members start to suspect it during that wait. Right after Ringfence is installed, no other fence can
-    // respond anyway, so a long timeout gains nothing.
+    // Whether a starting fence uses the short timeout when it asks other fences for their stages. The fence buffers the
+    // app's frames until they respond. If a NetworkPolicy blocks the admin port, that lasts until the timeout, and the
+    // other members start to suspect an app that was already running. So use the short timeout for such an app right
+    // after Ringfence is installed, when no other fence can respond anyway.
     isHurried: () => fence.env.foundRunning === true && ring.leader.isNew(),
     share,
     shareFresh: ring.answers.recent(settingsKey, () => Math.min(RECHECK.freshMs, clock.now() - stageSinceMs())),

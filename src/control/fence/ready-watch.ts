@@ -1,13 +1,14 @@
 /**
- * Tracks how long the app has been ready, which means that it is listening and its traffic passes through the fence. An
- * app that sends no gossip may be the only member of its ring. The fence can conclude that only from time in which the
- * app was ready.
+ * Tracks how long the app has been ready. The app is ready while it is listening and its traffic passes through the
+ * fence. If an app sends no gossip, it may be the only member of its ring. But its silence counts as evidence only
+ * while the app is ready.
  */
 import type { FenceParts } from './parts.ts';
 
 /**
- * How long the result of a readiness check stays valid. A longer gap between two checks means that the process was
- * frozen. The data path may not have reported that downtime yet.
+ * How long the result of a readiness check stays valid. A longer gap between two checks means that this process was
+ * frozen. The result must then expire by itself, because the code that forwards gossip may not have reported the freeze
+ * yet.
  */
 export const CHECK_VALID_MS = 10_000;
 
@@ -18,8 +19,9 @@ export interface ReadyWatch {
    */
   sinceMs(): number;
   /**
-   * Checks again whether the app is listening and its traffic passes through the fence. If `matters` is false, skips
-   * the check and discards the last result. Never rejects.
+   * Checks again whether the app is listening and its traffic passes through the fence. A caller that does not need the
+   * result at present passes false for `matters`. The method then skips the check, and discards the last result. Never
+   * rejects.
    */
   poll(matters: boolean): Promise<void>;
 }
@@ -36,7 +38,7 @@ export function createReadyWatch(fence: Pick<FenceParts, 'path'>, now: () => num
     sinceMs() {
       const sinceMs = stillReadyMs();
       // If the kernel fallback forwarded gossip while the fence was down, the app may have peers that the fence did not
-      // see. So count only the time since that outage ended.
+      // see. So treat the app as ready only since that outage ended.
       const downtime = fence.path.absences?.();
       return sinceMs !== 0 && downtime !== undefined && downtime.passed > 0
         ? Math.max(sinceMs, downtime.endMs)

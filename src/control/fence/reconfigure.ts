@@ -43,8 +43,8 @@ export class PendingStage {
   #pending: { readonly stage: Stage; readonly manualStep: ManualStep | undefined } | undefined;
 
   /**
-   * Returns the stage change that `next` requires. Ignores the stage in `next` if someone has manually lowered the
-   * stage since that stage was first requested.
+   * Returns the stage change that the configuration `next` requires. Someone may lower the stage manually while the
+   * configured stage is waiting to be applied. In that case, the configured stage is ignored.
    */
   requestFor(next: FenceConfig, before: FenceConfig, machine: StageMachine): StageRequest | undefined {
     const { stage } = next;

@@ -1,8 +1,8 @@
 /**
- * Repairs two things that can happen to an app in the seconds before its fence starts. Its join may have failed
- * (identity/join-retries.ts), or another ring's members may have entered its member table
- * (identity/foreign-removal.ts). On request, the fence also joins the halves of a split ring (identity/rejoin.ts). This
- * file connects those modules to the app, the app's peers and the fence's view of the ring.
+ * Repairs two problems that can arise in the seconds before an app's fence starts. The app may have failed to join its
+ * ring (identity/join-retries.ts), or another ring's members may have entered its member table
+ * (identity/foreign-removal.ts). On request, the fence also reconnects the halves of a split ring (identity/rejoin.ts).
+ * This file gives those modules access to the app, the app's peers and the fence's view of the ring.
  */
 
 import type { Contact } from '../../core/gossip/open-joins.ts';
@@ -42,7 +42,10 @@ const NO_REPAIRS: Repairs = {
   stop() {},
 };
 
-/** Does nothing while inspection is off, or in listen mode, where the app never runs without its fence. */
+/**
+ * Creates the repairs for one fence. They do nothing while inspection is off. They also do nothing in listen mode,
+ * where the app never runs without its fence.
+ */
 export function composeRepairs(fence: FenceParts, adoption: FenceAdoption, watch: () => CutOffWatch): Repairs {
   const { context } = fence;
   const { clock } = fence.env;
@@ -70,8 +73,8 @@ export function composeRepairs(fence: FenceParts, adoption: FenceAdoption, watch
   };
   const lateJoins = createJoinRetries({
     port,
-    // At `observe` this fence must not affect the ring. So it retries a join only if Ringfence is known to have blocked
-    // that join, for example at a higher stage.
+    // The fence retries joins only with these addresses. At `observe` it must not affect the ring. So at that stage it
+    // retries a join only if Ringfence is known to have blocked that join, for example while the stage was higher.
     listed: () => [
       ...lostJoins().map(({ address }) => address),
       ...(machine.stage() === 'observe' ? [] : admission.listed()),
@@ -88,9 +91,10 @@ export function composeRepairs(fence: FenceParts, adoption: FenceAdoption, watch
         watch().noteJoined(address);
       },
       all(nowMs) {
-        // A member may stay cut off for days. Keep the record of its failed join from expiring, so that the join is
-        // still retried afterwards. A member that lost its fence has no failed join, but it will not rejoin by itself
-        // either. So record a failed join for that member too, once it has been proven to be ours for long enough.
+        // A member may stay cut off for days. Renew the record of its failed join, so that the fence still retries the
+        // join once the member is no longer cut off. A member can also be cut off because it lost its fence. No join
+        // failed in that case, but the member will not rejoin by itself either. So record a failed join for that member
+        // too, once the proof that it belongs to this ring has lasted long enough.
         for (const { address, hasLastingProof } of cutOffs())
           openJoins.renew(address, nowMs, hasLastingProof ? fence.app.transport() : undefined);
         return openJoins.all(nowMs);
@@ -113,8 +117,9 @@ export function composeRepairs(fence: FenceParts, adoption: FenceAdoption, watch
   const removal = createForeignRemoval({
     clock,
     async toApp(contact, rows) {
-      // Record the app's hash ring instances from this response. The app's own push/pulls would also reveal any foreign
-      // instances. However, the app might pick only dead and foreign members for its push/pulls for several minutes.
+      // The app's response to this push/pull lists its hash ring instances, so record them. The push/pulls that the app
+      // starts would also reveal any foreign instances. However, for several minutes the app might pick only dead and
+      // foreign members as its partners.
       const answer = await toApp(contact, rows);
       if (answer.outcome === 'table') gossip.appInstances(answer.instances ?? [], context.now());
       return answer;

@@ -132,12 +132,13 @@ export interface AdoptionEvidence {
   step(to: Stage): Step;
   /** The peers that stopped sending our label and now send unlabelled frames, most recent first. */
   labelRegressions(): readonly LabelRegression[];
-  /** The addresses that have left DNS but that the app still sends to, most recent first. */
+  /** The addresses that the app still sends to although DNS no longer lists them, most recent first. */
   staleDestinations(): readonly StaleDestination[];
   /** How many addresses are known to be shared by several members. */
   ambiguous(): number;
   /**
-   * Whether the stage change looks safe only because the fence relies on probe responses that are too old to act on.
+   * Whether the fence needs newer probe responses before it changes its stage. This is the case if the change looks
+   * safe only because of old responses.
    */
   needsFreshAnswers(step: Step): boolean;
   /** Whether the fence could be removed without affecting gossip. */
@@ -226,8 +227,8 @@ export function readyToAdvance(fence: FenceState, to = nextStage(fence)): boolea
 }
 
 /**
- * Returns the record of each peer. If gossip shows that several members share an address, this function sets
- * `ambiguous`, even if the peer table has not set it.
+ * Returns the record of each peer. If gossip shows that several members share a peer's address, the returned record has
+ * `ambiguous: true`, even if the record in the peer table does not.
  */
 export function peerRecords({ context }: Pick<FenceState, 'context'>, nowMs: number, only?: 'addresses'): PeerRecord[] {
   const admission = context.admission();

@@ -21,8 +21,9 @@ import type { FenceParts } from './parts.ts';
 export const START_WITHIN_MS = 30_000;
 
 /**
- * Stage changes from these sources apply to the whole ring. The other fences may report their new stage a little late.
- * So after such a change, this fence waits before it copies their stage. Otherwise it would go back to the old stage.
+ * While its app's gossip port is unused, a fence copies the stage of the ring's other fences. A stage change from one
+ * of these sources applies to the whole ring, but the other fences may report it a little late. So after such a change,
+ * this fence waits before it copies their stage. Otherwise it would go back to the old stage.
  */
 const RING_WIDE_ORIGINS: readonly StageOrigin[] = ['api', 'ring', 'config'];
 
@@ -82,8 +83,8 @@ export class UnusedPort {
   }
 
   /**
-   * Whether the app has not opened its gossip port, but could join its ring at any time. The app could join if its
-   * fence is still starting, or is at most one stage away from the ring's other fences.
+   * Whether the app has not opened its gossip port, but could join its ring at any time. This requires that the app's
+   * fence is still starting, or that its stage is at most one step from the stage of each other fence in the ring.
    */
   isIdle(): boolean {
     if (!this.isUnused()) return false;

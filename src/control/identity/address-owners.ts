@@ -1,8 +1,9 @@
 /**
- * Detects that a member's address has a new owner, such as another pod that reuses it. The check pings the member by
- * name. It runs before the app's gossip is sent to the address, and when gossip shows signs of another ring. Member
- * lists and broadcasts could merge two rings, so they are not forwarded before the check. The app's own pings wait at
- * most 50 ms, and then pass without the broadcasts attached to them. A slow member has about nine seconds to respond.
+ * Detects that a member's address has a new owner, such as another pod that reuses it. To check an address, the fence
+ * pings the member by name. A slow member has about nine seconds to respond. The check runs before the app's gossip is
+ * sent to the address, and when gossip shows signs of another ring. Member lists and broadcasts wait for the result,
+ * because sending them to a new owner could merge two rings. The app's own pings wait at most 50 ms. After that, the
+ * fence forwards them without their piggybacked broadcasts.
  */
 
 import type { Clock } from '../../base/process/clock.ts';
@@ -26,8 +27,8 @@ export interface AddressOwnersOptions {
   /** Returns the members that gossip lists at the address, whether alive or gone. */
   at(address: string): readonly ProbeTarget[];
   /**
-   * Whether the address recently belonged to an idle pod, which is a pod that does not use its gossip port. Gossip
-   * lists no member there, so only the pod's fence can prove that the pod still has the address.
+   * Whether the address recently belonged to an idle pod, which is a pod that does not use its gossip port. Such a pod
+   * is not a member, so it cannot respond to a ping. Only its fence can prove that the pod still has the address.
    */
   wasIdle(address: string): boolean;
   readonly probeIdentity: IdentityProbe;
@@ -75,8 +76,9 @@ export function createAddressOwners(options: AddressOwnersOptions): AddressOwner
     // misses a broadcast catches up with the next push/pull, but a merge is permanent. If the fence cannot probe at
     // all, the state of the address does not change.
     if (found === 'unable' && !silent.has(address)) return;
-    // `sinceMs` is when the member stopped responding. While nothing accepts connections at the address, another pod
-    // may get the address at any moment. So in that case, reset `sinceMs` to the current time.
+    // `sinceMs` is when the member stopped responding. If nothing accepts connections at the address (`nobody`),
+    // another pod may still get the address at any moment. Earlier evidence about the owner then proves nothing, so
+    // `sinceMs` restarts from the current time.
     const sinceMs = found === 'nobody' ? clock.now() : (silent.get(address) ?? askedMs);
     const answered = found === 'answered';
     const showedLabel = options.ownLabelMs(address) >= sinceMs;
@@ -105,9 +107,9 @@ interface ForeignMemberWatchOptions {
   readonly fleet: Pick<Fleet, 'queryNewMembers' | 'guarded'>;
   members(): Parameters<Fleet['queryNewMembers']>[0];
   /**
-   * The probe that pings a suspected foreign member by name. Create it with an empty `secondaryChecks`. Those checks
-   * would find one of our fences at the address, and the probe would then succeed because of our own member, not the
-   * suspected one.
+   * The probe that pings a suspected foreign member by name. Create it with an empty `secondaryChecks`, so that only a
+   * response to that ping counts. A secondary check succeeds if any of our own members has the address, and that
+   * success would be mistaken for a response from the suspected member.
    */
   readonly probeIdentity: IdentityProbe;
   now(): number;

@@ -17,8 +17,8 @@ export type Cause =
   | { readonly code: 'unfenced'; readonly endsAt: Stage }
   | { readonly code: 'stages_apart'; readonly lower: Stage; readonly higher: Stage }
   /**
-   * A fence rejects frames from or to `address`. `isTold` is set if the other member's fence rejects them and has
-   * reported that to us.
+   * A fence rejects frames from or to `address`. `isTold` is set if the rejecting fence is the other member's, and has
+   * told our fence about the rejections.
    */
   | { readonly code: 'refused'; readonly reason: RejectReason; readonly address: string; readonly isTold?: true }
   /**
@@ -37,8 +37,10 @@ export interface Diagnosis {
   readonly name: string | undefined;
   /**
    * How certain it is that the member belongs to our ring. `proven` means that the member's fence, cluster label or
-   * name confirms it. `likely` means that there is no evidence to the contrary, and that the address is listed for
-   * the ring, our app dials it, or one of the ring's fences was there earlier.
+   * name confirms it. `likely` means that nothing contradicts it, and that at least one of these is true:
+   * - DNS or the API server lists the address for the ring.
+   * - Our app dials the address.
+   * - One of the ring's fences ran at the address earlier.
    */
   readonly ours: 'proven' | 'likely';
 }
@@ -66,7 +68,7 @@ export interface AddressFacts {
   readonly hasLostJoin: boolean;
   /** Whether the fence refuses to retry a blocked join with this address, because the join might merge two rings. */
   readonly isVetoed: boolean;
-  /** The name of the member that last had one of this ring's fences at the address, as far as our fence has seen. */
+  /** The name of the last member that our fence saw at the address behind one of this ring's fences. */
   readonly guarded: string | undefined;
   /**
    * The member name that we expect at the address. It is built from the name of the ring's pod at that address. If our
@@ -136,8 +138,8 @@ function ownershipConfidence(
   { fence, unfencedTable, takesLabel, reply }: ExaminationResult,
 ): Diagnosis['ours'] | undefined {
   if (fence === 'ours') return 'proven';
-  // Our app knows no other member, and dials an address that is not listed for the ring. If our ring responds there,
-  // the address belongs to a load balancer or something similar.
+  // Our app may know no other member, and dial an address that neither DNS nor the API server lists for the ring. If a
+  // member of our ring responds, the address belongs to a load balancer or something similar.
   const isLoadBalancer = isAppIsolated && refusal?.direction === 'outbound';
   if (fence === 'foreign' || !(isListed || isLoadBalancer || guarded !== undefined)) return undefined;
   if (unfencedTable === undefined) {
@@ -167,9 +169,8 @@ function causeOf(
     return { cause: { code: 'unfenced', endsAt: unfencedTable.endsAt }, isApp: false };
   if (hasAliveMember) return undefined;
   if (fence === 'none' && reply === 'hangs' && shouldHaveFence(suspicion)) {
-    // The fence at the address is down. Its kernel fallback (nftables rules) forwards gossip only for the members that
-    // this fence already knew. So if our app is new to the ring, report our app as cut off, instead of the member at
-    // the address.
+    // The peer's fence is down. Its kernel fallback (nftables rules) forwards gossip only for the members that the
+    // peer's fence already knew. So if our app is new to the ring, report that our app is cut off, and not the peer.
     const isNewcomer = isAppIsolated && guarded === undefined;
     return { cause: { code: 'fence_away', ...(isNewcomer && { address }) }, isApp: isNewcomer };
   }
@@ -187,9 +188,9 @@ function causeOf(
 }
 
 /**
- * Whether one of the ring's fences has probably installed nftables rules at the address. This is true if our fence has
- * seen such a fence there. But if our fence has only just started, it has not seen any other fences yet. So at `accept`
- * or higher, this is also true for every address that is listed for the ring.
+ * Whether one of the ring's fences has probably installed nftables rules at the address. Returns true if our fence has
+ * seen such a fence there. But a fence that has only just started has not seen any others yet. So at `accept` or
+ * higher, the function also returns true for every address that DNS or the API server lists for the ring.
  */
 export function shouldHaveFence({ guarded, isListed, stage }: AddressFacts): boolean {
   return guarded !== undefined || (isListed && stage !== 'observe');
@@ -206,8 +207,9 @@ function isFixed(
   if (reason === 'label_missing' && stage !== 'enforce') return true;
   if (reason === 'peer_not_admitted') return isAdmitted;
   const isAboutPeersLabel = direction === 'inbound' && (reason === 'label_missing' || reason === 'label_foreign');
-  // The peer uses a foreign label, and still drops our ping. The problem then remains, even if the peer has one of our
-  // fences. At `observe`, a fence does not replace its app's label, so the peer's app still discards our gossip.
+  // If the peer uses a foreign label and still drops our ping, it remains cut off from our app. That is so even if the
+  // peer has one of our fences: a fence at `observe` does not replace its app's label, so the peer's app still discards
+  // our gossip.
   const keepsOwnLabel = reason === 'label_foreign' && reply === 'rebuffs';
   return isAboutPeersLabel && !keepsOwnLabel && (fence === 'ours' || reply === 'answers');
 }

@@ -31,10 +31,11 @@ export const CUT_OFF_MS = {
    */
   confirmAfter: 15_000,
   /**
-   * Replaces `confirmAfter` if the member is probably ours, but that is not proven. In that case, only a stale DNS
-   * response or pod list may be listing the address. Stale lists are usually updated within this longer time.
+   * Used instead of `confirmAfter` if the member probably belongs to our ring, but there is no proof. The only evidence
+   * may then be a stale DNS response or pod list. This longer wait usually gives them time to be updated.
    *
-   * Also, `hasLastingProof` is set once a member has been proven to be ours for this long.
+   * The same duration applies to `hasLastingProof`. That flag is set once probes have kept proving for this long that
+   * the member belongs to our ring.
    */
   confirmUnprovenAfter: 29_000,
   /**
@@ -48,7 +49,7 @@ export const CUT_OFF_MS = {
   pause: 4_000,
   /**
    * The delay between attempts doubles each time that an attempt finds no cause. `listedPause` is the maximum delay for
-   * an address that DNS or the API server lists. `unlistedPause` is the maximum for any other address.
+   * an address that the allowlist allows. `unlistedPause` is the maximum for any other address.
    */
   listedPause: 16_000,
   unlistedPause: 120_000,
@@ -63,7 +64,8 @@ const UNLISTED_MAX = 256;
 
 /**
  * Rejection reasons that do not indicate a cut-off. Most mean that the peer is gone, has disconnected or is not a
- * member. The others are about a third address, not about the peer.
+ * member. `shield_reflection` is not about the peer at all: the peer's ping would have made the app send to an
+ * untrusted address.
  */
 const UNRELATED_REASONS: ReadonlySet<RejectReason> = new Set([
   'peer_changed',
@@ -78,7 +80,10 @@ const UNRELATED_REASONS: ReadonlySet<RejectReason> = new Set([
 
 export interface CutOff extends Omit<Diagnosis, 'ours'> {
   readonly address: string;
-  /** Whether the same member has been continuously proven to be ours for CUT_OFF_MS.confirmUnprovenAfter. */
+  /**
+   * Whether probes have kept proving that this member belongs to our ring, for at least
+   * CUT_OFF_MS.confirmUnprovenAfter. The proof can come from the member's fence, cluster label or name.
+   */
   readonly hasLastingProof: boolean;
 }
 
@@ -98,8 +103,9 @@ export interface CutOffOptions {
   /** `lastRead` is the cached member table of the address, if it is still recent. */
   examine(suspicion: AddressFacts, lastRead: ExaminationResult['unfencedTable']): Promise<ExaminationResult>;
   /**
-   * Refreshes the fence's view of the ring. It is called when probes first show that a fence is cutting a member off,
-   * and when `hasLastingProof` becomes true.
+   * Refreshes the fence's view of the ring. It is called when probes first show that a fence is cutting a member off.
+   * It is called again once they have shown for long enough that the member belongs to our ring
+   * (`CutOff.hasLastingProof`).
    */
   refresh(): void;
 }
@@ -149,8 +155,9 @@ export class CutOffWatch {
   }
 
   /**
-   * Records that the app and the member at the address have each other in their member lists. This clears a cut-off
-   * that a blocked join caused (`join_lost`), even if the fence cannot read their gossip.
+   * Records that the app and the member at `address` have joined each other: each has the other in its member list. If
+   * the member was cut off because its join was blocked (`join_lost`), this method clears the cut-off. That works even
+   * if the fence cannot read their gossip.
    */
   noteJoined(address: string): void {
     if (this.#tracked.get(address)?.cutOff?.cause.code === 'join_lost') this.#tracked.delete(address);
@@ -182,8 +189,8 @@ export class CutOffWatch {
     for (const [address, tracked] of this.#tracked) {
       const suspicion = snapshot.factsAbout(address, tracked.refusal);
       if (suspicion?.hasAliveMember) tracked.refusal = undefined;
-      // Keep tracking the address even if no new problem is seen. Many apps join only once, so a single rejection may
-      // be the only sign that such an app is cut off.
+      // Many apps try to join only once, so a single rejection may be the only sign that an app is cut off. So keep
+      // tracking the address, even if it shows no new problem.
       else if (tracked.diagnosedSinceMs !== undefined || (tracked.refusal && suspicion?.isListed))
         tracked.lastMs = nowMs;
       const isOver = suspicion === undefined || nowMs - tracked.lastMs > CUT_OFF_MS.clearAfter;

@@ -19,7 +19,10 @@ export const CERTAIN_AFTER_MS = 10_000;
 
 export interface ForeignRemovalOptions {
   readonly clock: Clock;
-  /** Describes the last time that the app, in a frame that it sent, listed another ring's pod as an alive member. */
+  /**
+   * The app's own gossip may list another ring's pod as an alive member. Returns the peer address, transport and time
+   * of the last such frame.
+   */
   sighting(): Contact | undefined;
   isOtherPod(member: Tuple): boolean;
   toApp(contact: Contact, rows: readonly PushPullNode[]): Promise<PushPullAnswer>;

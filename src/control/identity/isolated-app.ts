@@ -1,16 +1,18 @@
 /**
- * Detects members that have never found each other. Such apps exchange nothing that a fence could read. The fences
- * cannot ping the apps either, because only gossip reveals which transport an app uses. So each fence reports when its
- * own app is isolated, that is, receives no gossip although other members are listed. If the fences of two members both
- * report this, their apps have not met.
+ * Detects members that have never found each other. Their apps exchange no gossip, so their fences have nothing to
+ * read. The fences cannot ping the apps either, because a fence learns an app's transport only from gossip. Instead,
+ * each fence reports whether its own app is isolated. An app is isolated if it receives no gossip although the ring is
+ * expected to have other members. If two fences both report an isolated app, those two apps have not found each other.
  */
 
 /**
- * How long the app must have listened without receiving gossip from any member. Alertmanager's push/pulls are a minute
- * apart.
+ * An app counts as isolated once it has been listening and quiet (`isQuiet`) for this long. This is longer than the
+ * minute between Alertmanager's push/pulls.
  */
 export const ISOLATED_AFTER_MS = 70_000;
-/** An app with peers receives gossip more often than this. */
+/**
+ * An app counts as quiet after this long without gossip. An app that has peers receives gossip at shorter intervals.
+ */
 const QUIET_MS = 20_000;
 
 export interface IsolationSources {
@@ -20,7 +22,8 @@ export interface IsolationSources {
   /** The addresses at which a member is expected, apart from the app's own. */
   expected(): readonly string[];
   /**
-   * Whether the app is listening, and its traffic passes through the fence. This is known only while `isQuiet` is true.
+   * Whether the app is listening, and its traffic passes through the fence. The result is valid only while the app
+   * receives no gossip (`IsolationWatch.isQuiet`).
    */
   isReady(): boolean;
   /** Whether the fence at the address reports that its app is isolated. */

@@ -1,9 +1,9 @@
 /**
  * Retries a join that failed because one of the two members had no fence yet (gossip/open-joins.ts). Once the peer is
- * proven to belong to this ring, the fence introduces the app and the peer to each other with push/pulls. Each side
- * receives only the row that describes the other member, and no member table or app state. So the introduction cannot
- * transfer anything foreign. The two members learn the rest through their own gossip, which passes through their
- * fences.
+ * proven to belong to this ring, the fence introduces the app and the peer to each other with push/pulls. Each of the
+ * two receives only the row that describes the other, and no member table or app state. So the introduction cannot
+ * transfer another ring's members or data. The two members learn the rest through their own gossip, which passes
+ * through their fences.
  */
 
 import { Backoff } from '../../base/process/backoff.ts';
@@ -64,8 +64,8 @@ export interface JoinRetriesOptions {
 }
 
 /**
- * A failed join that is not safe to retry yet. A retry would spread an unwanted member or hash ring instance between
- * the app and the peer. `veto` names that member or instance.
+ * A failed join that is not safe to retry yet. The app or the peer lists a member or hash ring instance that must not
+ * spread, such as one from another ring. `veto` names that member or instance.
  */
 export interface VetoedJoin {
   /** The peer's address. */

@@ -72,10 +72,13 @@ export function vetoOf(standing: Ownership): 'foreign' | 'misnamed' | undefined 
 /**
  * Returns the member or hash ring instance that blocks an automatic join retry, if any. `here` is the app's half of the
  * split ring, and `there` is the peer's half. `otherLabel` (from `OpenJoin`) is another cluster label under which our
- * own members may appear. A blocked retry keeps one of our members out of the ring, and no user is present to override
- * the decision. This function is therefore lenient. It ignores entries that may be stale entries of our own ring, and
- * entries that both halves already have. If the app's half is the larger one, it also ignores foreign entries in that
- * half, because the ring already has them.
+ * own members may appear.
+ *
+ * A blocked retry keeps one of our members out of the ring, and no user is present to override the decision. So these
+ * members and instances do not block it:
+ * - Those that may be stale entries of our own ring.
+ * - Those that both halves already have.
+ * - Foreign ones in the app's half, if that half is the larger one. The ring already has them.
  */
 export function vetoOfLateJoin(
   here: RingHalf,

@@ -82,8 +82,9 @@ export function watchMissingMembers(options: MissingMembersOptions): MissingMemb
 
   const ping = async (pings: PingRound, row: Evidence, entry: Watched, pauseMs: number) => {
     const nowMs = clock.now();
-    // After a member has gone, another pod may get its address while DNS still lists the address. During that time, put
-    // the old member's name in the ping, so that any other member at the address ignores the ping.
+    // DNS may list a member's address for up to DNS_AGE_MS after the member has gone, and another pod may get the
+    // address meanwhile. So for that long, put the old member's name in the ping. Any other member at the address then
+    // ignores the ping.
     const mayBeRecycled = nowMs - entry.missingSinceMs < DNS_AGE_MS && guardedMember(row) === undefined;
     const { address, port } = row;
     // Skip the ping if it would carry neither a name nor a label. The address may have been reassigned, and its new

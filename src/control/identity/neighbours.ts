@@ -1,7 +1,7 @@
 /**
- * Finds the members and dskit instances that belong to another ring's pod, but are not named after a pod. A member
- * counts as belonging to a pod only if both of these are true:
- * - The member responds at the pod's address to a ping for its name.
+ * Finds the members and dskit instances that run in another ring's pod, in cases where their names do not reveal the
+ * pod. A member counts as belonging to a pod only if both of these are true:
+ * - A ping with the member's name, sent to the pod's address, gets a response.
  * - The gateway on the pod's node confirms that the pod has that address. That gateway reads the network plugin's
  *   results, because the API server lists outdated addresses after a power cut.
  *
@@ -22,8 +22,8 @@ import type { PushPullAnswer } from '../probe/push-pull.ts';
 import { senderRowOf } from './join-retries.ts';
 
 /**
- * `pods` is the number of pods that one round probes. `tables` is how many of those pods are asked for their whole
- * state, which can be several megabytes.
+ * Each call of `poll` probes at most `pods` pods. It asks at most `tables` of them for their whole state, which can be
+ * several megabytes.
  */
 const PROBED_MAX = { pods: 16, tables: 2 } as const;
 /** The maximum number of tracked pods. It equals the largest supported ring. */
@@ -94,8 +94,8 @@ export class Neighbours {
   }
 
   /**
-   * Returns a key (`placeOf`: name and address) for each member and instance that is proven to be foreign. It returns
-   * the same array object until the keys change.
+   * Returns one key for each member and dskit instance that is proven to be foreign. `placeOf` builds the key from the
+   * name and the address. This method returns the same array object until the keys change.
    */
   places(): readonly string[] {
     return this.#places;
@@ -223,9 +223,9 @@ export class Neighbours {
     const met = named.find(({ name, address }) => present.has(placeOf(name, address)));
     if (met !== undefined && !this.#places.includes(placeOf(met.name, met.address)))
       this.#options.onForeignMemberSeen(met);
-    // After a reboot, the other ring's pods have new addresses, but their stopped dskit instances are still listed at
-    // the old ones. Our own pods may have the old addresses by now. So a name at an old address counts as foreign only
-    // while our app still lists a stopped instance with that name and address.
+    // After a node reboots, the other ring's pods have new addresses. Their stopped dskit instances are still listed at
+    // the old addresses, which our own pods may have by now. So a name at an old address counts as foreign only while
+    // our app still lists a stopped instance with that name and address.
     const previous = placesAt(({ pod }) =>
       this.#options.hasSeenForeignMember() ? pod.addresses.map(({ address }) => address) : [],
     );
@@ -241,9 +241,9 @@ function hasStopped({ latestTimestamp }: Instance, wallMs: number): boolean {
 }
 
 /**
- * Returns the member names and instance IDs that our ring's gossip already listed at the address before `byMs`. Two
- * Helm releases can use the same member names, so such a name may belong to a dead member of our own ring. The caller
- * therefore does not attribute these names to the foreign pod that has the address now.
+ * Returns the member names and instance IDs that our ring's gossip already listed at the address before `byMs`. A
+ * foreign pod has that address now, but the caller does not attribute these names to it. Two Helm releases can use the
+ * same member names, so each name might belong to a dead member of our own ring.
  */
 function namedBefore({ members, instances }: Unexplained, address: string, byMs: number): readonly string[] {
   return [

@@ -37,9 +37,9 @@ export function refusalOfRejoin(
   const ours = [here, there, ...others].flatMap(({ members }) => members).filter((one) => !whyNotVerified(one, facts));
   const ids = new Set(ours.flatMap(({ name }) => instanceIds(name)));
   const addresses = new Set(ours.map(({ address }) => address));
-  // Match an instance to our members by ID as well as by address, because a restarted member's instance may still have
-  // its old address. If the member is down, neither matches, so also accept an address that DNS or the API server
-  // lists.
+  // After a member restarts, its hash ring instance may still have the old address. So match an instance to our members
+  // by ID as well as by address. The instance of a member that is down matches in neither way. So also accept an
+  // instance if DNS or the API server lists its address.
   const isOurs = ({ id, ip }: HalfInstance) =>
     ids.has(id) || (ip !== undefined && (addresses.has(ip) || facts.isListed(ip)));
   for (const [which, { members, instances }] of [

@@ -1,8 +1,8 @@
 /**
- * Implements `ringfence rejoin`, which repairs a ring that has split into separate parts. It uses the same push/pulls
- * as the retry of a failed join (join-retries.ts). It reads each part's member table and verifies that the members are
- * ours. If rejoin-decision.ts allows the join, it sends each part the members of the other part. It transfers no app
- * state: the members exchange that themselves, through their fences.
+ * Implements `ringfence rejoin`, which repairs a ring that has split into separate parts. The fence uses the same
+ * push/pulls as when it retries a failed join (join-retries.ts). It reads each part's member table and verifies that
+ * the members are ours. If rejoin-decision.ts allows the join, the fence tells each part about the members of the other
+ * part. The fence transfers no app state: the members exchange that themselves, through their fences.
  */
 
 import type { Clock } from '../../base/process/clock.ts';
@@ -14,13 +14,16 @@ import { accusations, isAlive, senderRowOf } from './join-retries.ts';
 import { halfOf, type JoinFacts, type RingHalf, type Table, vetoOf } from './join-veto.ts';
 import { refusalOfRejoin } from './rejoin-decision.ts';
 
-/** The maximum number of concurrent push/pulls. Each makes a member serialise its whole state. */
+/**
+ * READ_AT_ONCE limits the concurrent push/pulls, because each one makes a member serialise its whole state.
+ * PROVEN_AT_ONCE limits the concurrent checks of whether a member is ours.
+ */
 const READ_AT_ONCE = 4;
 const PROVEN_AT_ONCE = 16;
 /**
  * How long the rejoin waits for proof that the members are ours. The proof is a frame with our cluster label, which can
- * take this long to arrive. We get such a frame from a dskit member only when its fence notices that our app is missing
- * from its member list, and pings us (missing-members.ts).
+ * take this long to arrive. For a dskit member, that frame is a ping from the member's fence. That fence sends the ping
+ * only when it notices that its own app does not list our app (missing-members.ts).
  */
 export const PROOF_WAIT_MS = 12_000;
 /**
@@ -43,8 +46,8 @@ export interface RejoinOptions {
   /** Returns what is known now about which addresses are allowed and which ring each member belongs to. */
   facts(): JoinFacts;
   /**
-   * Whether this ring's label or one of its fences has been seen at the member's address since `sinceMs`. Never
-   * rejects.
+   * Whether there is proof that the member is ours. Either the member's address has sent our cluster label since
+   * `sinceMs`, or a fence of this ring runs at that address. Never rejects.
    */
   hasOwnershipProofSince(member: Tuple, sinceMs: number): Promise<boolean>;
   /**
@@ -63,7 +66,7 @@ export interface Rejoined {
   readonly address: string;
   /** `refused` means that the join was not attempted, because it might have merged this ring with another. */
   readonly outcome: 'joined' | 'refused' | 'failed';
-  /** The escaped reason. Undefined if the member was joined. */
+  /** Why the join was refused or failed, with special characters escaped. Undefined if the join succeeded. */
   readonly why: string | undefined;
 }
 
@@ -140,7 +143,8 @@ async function verifyMembers(
     .flatMap((table) => halfOf(table).members)
     .filter((one) => ownershipOf(one.name, one.address, one.port).is === 'own');
   const proven = new Set([...known, ...(app ? [tupleOf(app.Name, app)] : [])].map(tupleKey));
-  // Seeing our cluster label or fence at an address proves nothing about a member on another port at that address.
+  // Look for proof only for members on our gossip port. Our cluster label or one of our fences may be seen at an
+  // address, but a member on another port there could still belong to another ring.
   let open = (halves.length === 0 ? [] : [here, ...halves])
     .flatMap((table) => halfOf(table).members)
     .filter((one) => one.port === port && isAdmitted(one.address) && !vetoOf(ownershipOf(one.name, one.address)));
@@ -193,8 +197,8 @@ async function join(
       );
     }
     // One part of the split ring may list a member of the other part as not alive. That member must refute the entry,
-    // so send the entry to that member only. If the members around it received the entry too, they could declare it
-    // dead before it had time to refute.
+    // so send the entry to that member only. If the other members of its part received the entry too, they could
+    // declare the member dead before it had time to refute the entry.
     const accused = [
       ...forApp.map((row) => ({ row, accusingRows: accusations(here.rows, row) })),
       ...forPeer.map((row) => ({ row, accusingRows: accusations(there.rows, row) })),

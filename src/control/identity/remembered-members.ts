@@ -26,9 +26,8 @@ export interface RememberedMembersOptions {
   readonly before: RingMemory;
   currentFacts(): Pick<RememberSources, 'evidence' | 'isShared' | 'ownMs'>;
   /**
-   * Whether DNS has responded since startup. Until DNS responds, the fence allows every address in the state file.
-   * During that time, being allowed proves nothing about such an address, so it must not refresh the address's
-   * timestamp.
+   * Whether DNS has responded since startup. Until then, the fence allows every address in the state file. So during
+   * that time, the fence does not refresh a stored address's timestamp merely because the address is allowed.
    */
   answered(): boolean;
   /**

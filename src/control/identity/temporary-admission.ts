@@ -112,8 +112,8 @@ export function createTemporaryAdmission(options: TemporaryAdmissionOptions): Te
     );
     if (outcome === 'answered') {
       rememberedMembers.confirm(address);
-      // Allow the member for half of memory.window. The fence then pings the member again before the member's entry in
-      // the state file expires.
+      // The member's entry in the state file expires after memory.window. Allow the member for only half of that time,
+      // so that the fence pings the member again before the entry expires.
       admit(address, windowMs / 2);
     } else if (members.length > 0 && (outcome === 'unable' || outcome === 'late')) admit(address, UNVERIFIED_TTL_MS);
     else return false;

@@ -32,7 +32,7 @@ const PINGED_AT_ONCE = 8;
 const WATCHED_MAX = 1_024;
 
 export interface UnreachableMember extends Endpoint {
-  /** Not escaped. */
+  /** The member's name. Escape it before showing it. */
   readonly name: string;
   readonly sinceMs: number;
 }
@@ -125,7 +125,7 @@ export class UnreachableMembers {
     const result = await round.stream({ name, address, port });
     if (result.outcome === 'unable') return;
     if (result.outcome === 'silent' && result.because === 'absent') extend(failures, clock.now());
-    // Any other result means that the connection was accepted.
+    // Only `absent` means that the connection failed. Otherwise the member accepted it, so stop tracking the member.
     else this.#watched.delete(key);
   }
 }

@@ -1,9 +1,9 @@
 /**
  * Queries the admin APIs at the members' addresses, to learn each fence's stage and the name of its app.
  *
- * The queries need no token. Our fence queries members, and also peers that lack only a DNS record to be allowed. It
- * does not trust a response that has another cluster label. Nor does it trust a response whose member name differs from
- * the name that gossip lists for that address.
+ * The queries need no token. Our fence queries members that are on the allowlist. It also queries known pods that are
+ * not on the allowlist, for example because DNS does not list them yet. A response is trusted only if it comes from a
+ * fence of our ring (`isOfRing`), and has the member name that gossip lists for that address.
  */
 
 import { type IncomingMessage, request } from 'node:http';
@@ -54,9 +54,10 @@ type Member = Pick<Evidence, 'address'> & Partial<Pick<Evidence, 'name' | 'state
 interface FleetOptions {
   readonly clock: Clock;
   /**
-   * These three set the pace of the periodic queries (fence/pace.ts). `intervalMs` is how long a round takes. A round
-   * always queries an address if the member there has changed, or if our own stage has changed. `quota` is how many
-   * other addresses it queries. `responseTtlMs` is how long a response stays valid.
+   * `intervalMs`, `quota` and `responseTtlMs` set the pace of the periodic queries (fence/pace.ts). The queries run in
+   * rounds, and each round takes `intervalMs`. A round queries every address whose member has changed, or all addresses
+   * if our own stage has changed. It also queries up to `quota` other addresses. A response stays valid for
+   * `responseTtlMs`.
    */
   intervalMs(): number;
   quota(): number;
@@ -95,14 +96,14 @@ interface FleetOptions {
    */
   readonly share?: Share;
   /**
-   * Shares the responses to the queries that `recheck` sends before the status is shown. A response is shared only if
-   * it is younger than RECHECK.freshMs and newer than our last stage change.
+   * Like `share`, but for the queries that `recheck` sends before the status is shown. Our fence reuses a response only
+   * if it is younger than RECHECK.freshMs and newer than our last stage change.
    */
   readonly shareFresh?: Share;
   ring(): OwnRing;
   /** Returns the other members. It is called at the start of each round, and once a second while there are none. */
   targets(): readonly Member[];
-  /** Whether the address is allowed now. No other address is queried. */
+  /** Whether our fence may query the address now. No other address is queried. */
   admits(address: string): boolean;
 }
 
@@ -136,8 +137,8 @@ export interface Fleet {
   /** The apps of the other fences, according to each fence's last response. */
   guarded(): readonly Guarded[];
   /**
-   * Queries an address again if a fence responded there, or if the last result for the address is older than two
-   * rounds. Resolves when all queries are done, or after REFRESH_WAIT_MS. Never rejects.
+   * Repeats the queries to two groups of addresses: those where a fence responded last time, and those whose last
+   * result is older than two rounds. Resolves when all queries are done, or after REFRESH_WAIT_MS. Never rejects.
    */
   refresh(): Promise<void>;
   /**
@@ -169,9 +170,9 @@ interface DatedAnswer {
 }
 
 interface Answered extends DatedAnswer {
-  /** When this fence received the response. */
+  /** When our own fence received the response. */
   readonly atMs: number;
-  /** Whether the query after this response timed out. */
+  /** Whether the latest query to the address timed out, so that this older response was kept instead. */
   readonly missed: boolean;
 }
 
@@ -181,9 +182,9 @@ export function createFleet(options: FleetOptions): Fleet {
   const answers = new Map<string, Answered>();
   const turns = new ProbeRotation();
   /**
-   * Returns the stage that a response reports for our ring's fence at that address. Undefined while that fence is
-   * starting. Also undefined while it does not know its app's member name, unless the app has never opened the gossip
-   * port.
+   * Returns the stage of our ring's fence in a response. Returns undefined if that fence is still starting. Also
+   * returns undefined if that fence's app has opened the gossip port, but the fence does not know the app's member name
+   * yet.
    */
   const stageIn = (answer: AdminAnswer | undefined): Stage | undefined =>
     fencesOfRing(answer, ring()).find((one) => !one.starting && (one.member !== null || one.isUnused))?.stage;
@@ -223,8 +224,8 @@ export function createFleet(options: FleetOptions): Fleet {
   const store = (address: string, { answer, askedMs }: DatedAnswer): void => {
     const before = answers.get(address);
     if (!isDeepStrictEqual(answer, before?.answer)) options.onChange?.();
-    // If the responding fence has just left our stage, query all the other fences too. A ring's fences change stage
-    // together, so they may also have changed.
+    // A ring's fences change stage together. So if the responding fence was at the same stage as ours and is now at a
+    // different one, the other fences may have changed stage too. Query them all again.
     if (stageIn(before?.answer) === options.stage() && (stageIn(answer) ?? options.stage()) !== options.stage())
       turns.reset();
     const late = answer.outcome === 'unknown' && answer.problem === 'timeout';
@@ -242,8 +243,8 @@ export function createFleet(options: FleetOptions): Fleet {
   };
 
   /**
-   * Whether to query an address again before the status is shown. An address is skipped if its last query failed. A
-   * failure does not tell our fence whether the address has a fence, and another query may hang.
+   * Whether to query an address again before the status is shown. An address is skipped if its last query had the
+   * outcome `unknown`, such as a timeout. That address may have no fence at all, and another query may hang.
    */
   const needsRecheck = ({ answer, askedMs }: Answered): boolean => {
     const isFresh = askedMs > options.stageSinceMs() && clock.now() - askedMs < RECHECK.freshMs;
@@ -341,8 +342,8 @@ export function createFleet(options: FleetOptions): Fleet {
       const isNew = ({ address, state, changedMs = 0 }: Member): boolean =>
         (answers.get(address)?.atMs ?? -1) < (state === 'alive' ? changedMs : 0);
       const fresh = [...new Set(members.filter(isNew).map(({ address }) => address))].filter(admits);
-      // Query new addresses first, so that a foreign member is not queued behind a hundred members that return from a
-      // partition.
+      // Addresses that were never queried come first. When a network partition ends, a hundred known members may return
+      // at once, and their queries must not delay the detection of a foreign member.
       fresh.sort((a, b) => Number(answers.has(a)) - Number(answers.has(b)));
       await Promise.all(fresh.slice(0, FLEET_IN_FLIGHT_MAX).map((address) => visit(address)));
     },
@@ -366,7 +367,8 @@ export function createFleet(options: FleetOptions): Fleet {
     refresh() {
       const due = [...answers]
         .filter(([, { answer, atMs }]) => answer.outcome === 'fences' || clock.now() - atMs > 2 * intervalMs())
-        // Addresses that may hang come last. An address that is not reached in time keeps its last result.
+        // Addresses that may hang are queried last. If time runs out before an address is queried, it keeps its last
+        // result.
         .sort(
           ([, a], [, b]) =>
             Number(a.answer.outcome === 'unknown') - Number(b.answer.outcome === 'unknown') || a.atMs - b.atMs,
@@ -519,9 +521,9 @@ function isHexLabel(value: unknown): value is string {
  * label.
  */
 export function isOfRing({ cluster, label }: AnsweredFence, ring: OwnRing): boolean {
-  // If two rings share a cluster label, the label does not show which ring a fence belongs to. A sidecar that takes its
-  // label from its app must assume that the label is shared. Another ring may have copied the label, and a sidecar has
-  // no leader to warn it.
+  // If two rings share a cluster label, the label does not show which of them a fence belongs to. A sidecar that takes
+  // its label from its app never relies on the label either. Another ring may have copied that label, and only gateways
+  // have a leader that detects shared labels.
   const goesByLabel = !ring.isLabelShared && !ring.takesAppLabel;
   return cluster === ringIdOf(ring) || (goesByLabel && label === Buffer.from(ring.label).toString('hex'));
 }
@@ -563,8 +565,9 @@ function fenceOf(
 }
 
 /**
- * Returns the members in one response. Each comes with its ring's label, which is undefined for our own ring. If one of
- * our fences and a foreign fence report the same member, the member counts as ours.
+ * Returns the members that one response reports. For a member of another ring, `label` is that ring's cluster label.
+ * For a member of our ring, `label` is undefined. If one of our fences and a foreign fence report the same member, the
+ * member counts as ours.
  */
 function guardedBy(
   fences: readonly AnsweredFence[],
@@ -619,8 +622,8 @@ export function createAdminClient({
       const cancelTimeout = clock.after(timeoutMs, () => unknown('timeout'));
       const fail = (error: NodeJS.ErrnoException) => settle(answerOfError(error));
       socket.on('error', fail);
-      // Build the HTTP request only once connected. Most members have no fence yet and refuse the connection, which
-      // costs less than building the request.
+      // Build the HTTP request only once connected. Most members have no fence yet and refuse the connection. Building
+      // a request for each of them would cost more than the connection attempt itself.
       socket.once('connect', () => {
         const asked = request({
           host: address,
@@ -632,7 +635,8 @@ export function createAdminClient({
         });
         asked.on('error', fail);
         asked.on('response', (response) => readResponse(response, settle, unknown));
-        // A protocol upgrade would leave us holding the raw connection.
+        // The server may respond with a protocol upgrade (101), which hands the raw connection to us. Treat that as an
+        // error.
         asked.on('upgrade', () => unknown('http_error'));
         asked.end();
       });

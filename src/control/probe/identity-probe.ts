@@ -10,8 +10,8 @@ import type { PingResult, PingRound, ProbeTarget } from './prober.ts';
 import { createSingleFlight, noSharing, type Share } from './shared-answers.ts';
 
 /**
- * The timeout for `secondaryChecks`, which confirm an address without pinging a member by name. During a probe, the
- * fence buffers the peer's frames for a limited time. This timeout is slightly shorter than the default for that time.
+ * The timeout for `secondaryChecks`, which confirm an address without pinging a member by name. The fence buffers the
+ * peer's frames during a probe, but only up to a time limit. This timeout is slightly shorter than the default limit.
  */
 export const ANSWER_WAIT_MS = DEFAULT_LOOKUP_TIMES.unableMs;
 /**
@@ -45,8 +45,8 @@ export type IdentityOutcome = PingResult['outcome'] | 'nobody' | 'late';
 export interface IdentityProbeOptions {
   readonly clock: Clock;
   /**
-   * Prepares to send a batch of pings. The pings carry the cluster label if the app's own frames do. Returns undefined
-   * while pinging is not possible.
+   * Prepares to send a batch of pings. If the app's frames carry the cluster label, the pings carry it too. Returns
+   * undefined while pinging is not possible.
    */
   round(): PingRound | undefined;
   /**
@@ -87,7 +87,8 @@ export function createIdentityProbe({
 }: IdentityProbeOptions): IdentityProbe {
   const probeNow = (address: string, named: readonly ProbeTarget[], isPatient: boolean): Promise<IdentityOutcome> => {
     const pingMembers = async (): Promise<IdentityOutcome> => {
-      // Use only TCP, because memberlist piggybacks broadcasts on its response to a UDP ping, and counts them as sent.
+      // Ping only over TCP. memberlist piggybacks broadcasts on its response to a UDP ping. It would count those
+      // broadcasts as sent, although only this probe received them.
       const round = open();
       if (round === undefined) return 'unable';
       const slowMs = isPatient ? SLOW_WAIT_MS : 0;
@@ -151,9 +152,9 @@ function firstAnswer(
       isOverdue = true;
       if (!isMemberOpen) settle(wasResponsive);
     });
-    // If the probe could not be sent ('unable'), the fence still allows a member that is saved in its state file. The
-    // fence buffers that member's frames only briefly. So report 'unable' within `unableMs`, without waiting for the
-    // other checks.
+    // The outcome 'unable' means that the probe could not be sent. With that outcome, the fence still allows a member
+    // that is saved in its state file. The fence buffers the member's frames only briefly, so it needs the outcome
+    // soon. Report 'unable' within `unableMs`, without waiting for the other checks.
     const cancelUnable = responseTimeout(clock, unableMs, () => {
       isUnableDue = true;
       if (outcomes.includes('unable')) settle();

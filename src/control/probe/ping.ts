@@ -109,8 +109,8 @@ type OpenSocket = (family: 4 | 6, from: string | undefined) => DatagramSocket;
 
 /**
  * Returns a function that opens each socket on the same port as the previous socket, if that port is free. The pinged
- * member's fence stores one record and two flows for every source port that it sees. Using a new port in each round
- * would fill that fence's tables.
+ * member's fence stores one peer record and two UDP flows for every source port that it sees. If each round of pings
+ * used a new port, those entries would fill that fence's tables.
  */
 function keepPorts(network: Network): OpenSocket {
   const ports = { 4: 0, 6: 0 };
@@ -162,7 +162,7 @@ export function detectTransport(counterBuffers: readonly ArrayBufferLike[]): Rin
 
 /**
  * Returns the cluster labels that a response may carry instead of the ring's label. The response to a UDP ping passes
- * through this fence's own proxy, which may put the app's label on the response.
+ * through this fence's own proxy. The proxy may give it the cluster label that the app expects.
  */
 function otherOwnLabels(context: PingerOptions['context']): readonly Uint8Array[] {
   const { app, settings } = context.snapshot();
@@ -184,8 +184,8 @@ interface PingFrames {
    */
   packetAnswer(datagram: Uint8Array, seqNo: number): 'own' | 'none' | undefined;
   /**
-   * Checks whether `bytes`, the data received on a connection so far, respond to the ping `seqNo`. `sealed` means that
-   * none of our keys decrypts them.
+   * Checks whether `bytes` are a response to the ping `seqNo`. `bytes` holds all the data received on the connection so
+   * far. Returns 'sealed' if the data is encrypted and none of our keys decrypts it.
    */
   streamAnswer(bytes: Uint8Array, seqNo: number): 'answer' | 'more' | 'other' | 'sealed';
 }
@@ -197,8 +197,8 @@ interface PingFrames {
 const EXPANDED_MAX_BYTES = 64 * 1024;
 
 /**
- * `seal` holds the encryption settings, and is undefined in a ring without encryption. `labelMode` sets whether the
- * pings carry the cluster label `label`. A response may carry that label or one of the labels in `others`.
+ * `seal` holds the encryption settings, and is undefined in a ring without encryption. `label` is the cluster label.
+ * The pings carry it only if `labelMode` is 'own'. A response may carry `label` or one of the labels in `others`.
  */
 function createPingFrames(
   label: Uint8Array,
@@ -381,7 +381,8 @@ function createPacketPings(options: PacketPingsOptions): PacketPings {
 const STREAM_WAIT_MS = 3_000;
 
 /**
- * The maximum number of bytes that are read for a response. A real one has about 12, or about 50 if it is encrypted.
+ * The maximum number of bytes that are read for a response. A valid response is about 12 bytes long, or about 50 bytes
+ * if it is encrypted.
  */
 const READ_MAX_BYTES = 4 * 1024;
 
@@ -398,8 +399,8 @@ export async function respondsToLabel(
 }
 
 /**
- * Sends a TCP ping, and connects in the same way as a push/pull would with `options`. If `member` has no name, any
- * member at the address may respond. Never rejects.
+ * Sends a TCP ping. `options` sets how to connect, just as it does for a push/pull. If `member` has no name, any member
+ * at the address may respond. Never rejects.
  */
 export function pingAs(
   options: Omit<PushPullOptions, 'limits'>,
@@ -411,9 +412,9 @@ export function pingAs(
 }
 
 /**
- * When a ping waits for a slow member and the TCP handshake has not completed within this time, the fence opens another
- * connection. The kernel retransmits a lost SYN only after a second, so without this, two lost SYNs would make an alive
- * member look absent.
+ * If a TCP handshake has not completed after this time, the fence opens another connection. This applies only to pings
+ * that allow extra time for a slow member (`slowMs`). The kernel takes a second to retransmit a lost SYN. Without the
+ * extra connection, two lost SYNs would make an alive member look absent.
  */
 const REDIAL_MS = 400;
 
@@ -524,9 +525,9 @@ const LATE_MS = 250;
 const RENEWALS_MAX = 3;
 
 /**
- * Waits for a peer's response without mistaking our own delay for the peer's silence. Calls `onOver` once this process
- * has been responsive for `waitMs`. If the timer fires late, the wait is repeated. If it fires late on every attempt,
- * `wasResponsive` is false and the silence means nothing. Returns a function that cancels the wait.
+ * Waits `waitMs` for a peer's response, and then calls `onOver`. If the timer fires late, this process was stalled and
+ * may have missed the response, so the wait is repeated. If the timer is late on every attempt, `wasResponsive` is
+ * false, and the timeout says nothing about the peer. Returns a function that cancels the wait.
  */
 export function responseTimeout(clock: Clock, waitMs: number, onOver: (wasResponsive: boolean) => void): () => void {
   let renewals = 0;

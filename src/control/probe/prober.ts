@@ -24,7 +24,7 @@ export interface ProbeTarget extends Partial<Pick<Candidate, 'known' | 'isDue'>>
    * The member's name in gossip. Undefined if only DNS lists the address, in which case any member there may respond.
    */
   readonly name: string | undefined;
-  /** In the format of formatAddress. */
+  /** The member's IP address, as `formatAddress` formats it. */
   readonly address: string;
   readonly port: number;
   /**
@@ -59,7 +59,7 @@ export type PingResult =
    */
   | { readonly outcome: 'unable'; readonly because?: 'late' };
 
-/** The sockets of one round. Pings have a timeout and never reject. */
+/** Holds the sockets for one round of pings. Each ping has a timeout, and its promise never rejects. */
 export interface PingRound {
   /** Undefined if the transport does not use UDP. */
   readonly packet: ((target: ProbeTarget) => Promise<PingResult>) | undefined;
@@ -74,8 +74,9 @@ export interface PingRound {
 
 export interface Pinger {
   /**
-   * Opens a round of pings, labelled by default. Undefined while pinging is not possible: without the keys for
-   * encrypted gossip, or before the transport is known.
+   * Opens the sockets for a round of pings. By default, the pings carry the cluster label. Returns undefined if the
+   * fence cannot ping, because it does not know the app's transport yet, or because gossip is encrypted and it has no
+   * keys.
    */
   round(labelMode?: LabelMode): PingRound | undefined;
 }
@@ -102,7 +103,10 @@ interface ProberOptions {
   readonly pinger: Pinger;
   /** Shares results with the ring's other fences in this process. Without it, this fence sends all of its own pings. */
   readonly share?: Share;
-  /** Called when the response to a UDP ping carried our label. A single forged datagram cannot cause this. */
+  /**
+   * Called when the response to a UDP ping carried our cluster label. The response must contain the ping's random
+   * sequence number, so a single forged datagram cannot trigger this call.
+   */
   onOwnLabel(address: string): void;
 }
 
@@ -166,7 +170,7 @@ export function createProber({
   let entries = new Map<string, Entry>();
   let round: PingRound | undefined;
   const turns = new ProbeRotation();
-  /** The members that were selected for a ping in this round, identified by `keyOf`. */
+  /** The address and port (`keyOf`) of each member that was selected for a ping in this round. */
   let chosen: ReadonlySet<string> = new Set();
 
   const mayAsk = (entry: Entry): boolean =>

@@ -42,7 +42,10 @@ export type PushPullAnswer =
   /** `encrypted` means that none of the fence's keys decrypts the response. */
   | { readonly outcome: 'failed' | 'encrypted' };
 
-/** Sends `rows` as a join, so that the member's own merge checks apply. Never rejects, and leaves no socket open. */
+/**
+ * Sends the member entries in `rows` to `member`. The push/pull is marked as a join, so the member runs its own checks
+ * before it merges the entries. Never rejects, and leaves no socket open.
+ */
 export function pushPull(
   options: PushPullOptions,
   member: Endpoint,

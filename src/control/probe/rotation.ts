@@ -41,8 +41,8 @@ export class ProbeRotation {
   }
 
   /**
-   * Records that the probe for a member could not be sent. After a member's details change, the member is probed in up
-   * to TRIES rounds. If this probe was one of those and tries are left, the member is probed again in the next round.
+   * Records that the probe for a member could not be sent. After a member's details change, it gets up to TRIES probes,
+   * one per round. If the member has any of these tries left, it is probed again in the next round.
    */
   repeat(key: string): void {
     const turn = this.#turns.get(key);

@@ -1,4 +1,7 @@
-/** Visits many targets once per interval. The visits are spread over the interval, and their concurrency is limited. */
+/**
+ * Runs a task, such as a ping, once per interval for each of many targets. One run for one target is called a visit.
+ * The visits are spread over the interval, and their concurrency is limited.
+ */
 import type { Clock } from '../../base/process/clock.ts';
 import { inLanes } from '../../base/process/lanes.ts';
 
@@ -6,16 +9,16 @@ import { inLanes } from '../../base/process/lanes.ts';
 export const ROUND_TARGETS_MAX = 10_000;
 
 /**
- * Visits that are due within GROUP_MS of each other start together, in groups of at most GROUP_MAX. Waking an idle
- * process costs more than a visit. Ten visits a second used 0.5 % of a core when they started separately, and 0.2 %
- * when they started in two groups.
+ * Calls of `visit` that are due within GROUP_MS of each other start together, in groups of at most GROUP_MAX. Waking an
+ * idle process costs more than one call. Ten calls a second used 0.5 % of a core when they started separately, and 0.2
+ * % when they started in two groups.
  */
 const GROUP_MS = 500;
 const GROUP_MAX = 10;
 
 /**
- * The minimum time between visits. If there are too many targets to visit one by one at this pace, several visits start
- * at once.
+ * The minimum time between calls of `visit`. If there are too many targets to handle one by one at this pace, several
+ * calls start at once.
  */
 const STEP_MIN_MS = 20;
 
@@ -24,10 +27,7 @@ const IDLE_MS = 1_000;
 
 interface RoundsOptions<T> {
   readonly clock: Clock;
-  /**
-   * Whether the next round can be postponed by another half interval. `sinceMs` is the time since the last round
-   * started.
-   */
+  /** Returns the time over which one round is spread. */
   intervalMs(): number;
   /**
    * Whether the next round can be postponed by another half interval, given that the last one started `sinceMs` ago.
@@ -39,16 +39,16 @@ interface RoundsOptions<T> {
    * within IDLE_MS. Undefined also skips the round, and `begin` is called again after half an interval.
    */
   begin(): readonly T[] | undefined;
-  /** Must have its own timeout. */
+  /** Runs the task, such as a ping, for one target. The caller applies no timeout, so the task must have its own. */
   visit(target: T): Promise<void>;
-  /** Called once every visit of the round has finished. */
+  /** Called at the end of a round, once `visit` has finished for every target. */
   end(): void;
 }
 
 interface Rounds {
   /** Starts the first round at once. */
   start(): void;
-  /** Starts no further visits. Visits in flight run to completion, but `end` is not called for their round. */
+  /** Stops calling `visit`. Calls that are in progress run to completion, but `end` is not called for their round. */
   stop(): void;
 }
 
@@ -65,7 +65,9 @@ export function createRounds<T>({
   visit,
   end,
 }: RoundsOptions<T>): Rounds {
-  /** A generation counter that distinguishes the visits of a stopped run from those of the next run. */
+  /**
+   * Incremented on every start and stop. A call of `visit` that began before a stop therefore cannot resume its round.
+   */
   let run = 0;
   let running = false;
   let beganMs = Number.NEGATIVE_INFINITY;
@@ -92,8 +94,8 @@ export function createRounds<T>({
     let next = 0;
     let open = 0;
     /**
-     * Returns when the next visit is due. If visits are more than GROUP_MS apart, the time is rounded up to a multiple
-     * of GROUP_MS, so that all fences of the process wake up together.
+     * Returns when the next call of `visit` is due. If the calls are more than GROUP_MS apart, the time is rounded up
+     * to a multiple of GROUP_MS, so that all fences of the process wake up together.
      */
     const dueMs = (): number => {
       const exactMs = startedMs + next * slotMs;
@@ -146,8 +148,8 @@ interface VisitOptions<T> extends Pick<RoundsOptions<T>, 'clock' | 'inFlightMax'
 }
 
 /**
- * Visits the targets now, outside of the rounds. Resolves when done, or after `waitMs`, and starts no further visits
- * after that. Never rejects.
+ * Calls `visit` for each target now, outside of the periodic rounds. Resolves when all calls have finished, or after
+ * `waitMs`, and starts no further calls after that. Never rejects.
  */
 export async function visitNow<T>(
   targets: readonly T[],

@@ -13,7 +13,7 @@ export type Share = <T>(key: string, ask: () => Promise<T>, isReply?: (answer: T
 /** A `Share` that shares nothing. */
 export const noSharing: Share = (_key, ask) => ask();
 
-/** The maximum number of cached results for one ring. Each member is probed in three ways. */
+/** The maximum number of cached results for one ring. A member has several results, one for each kind of probe. */
 const KEPT_MAX = 20_000;
 
 export interface SharedAnswers {
@@ -113,8 +113,8 @@ export function createPacedShare(clock: Clock): Share {
       const answer = await ask();
       const tookMs = clock.now() - askedMs;
       const fastestMs = Math.min(tookMs, fastest.get(key) ?? DISTANCE_MAX_MS);
-      // A request can fail immediately, however distant the member is. So a failure does not count towards the fastest
-      // response time.
+      // Even a request to a distant member can fail immediately. So do not record a failure as the fastest response
+      // time.
       if (isReply?.(answer) ?? true) keep(fastest, key, fastestMs);
       const delayMs = tookMs - fastestMs;
       if (delayMs > SLOW_ANSWER_MS) pause(key, Math.min(PAUSE_FACTOR * delayMs, PAUSE_MAX_MS));

@@ -19,7 +19,7 @@ import { isBehindOtherFence, isPresent } from './members.ts';
 
 /** The two sides of a split ring. Names come from gossip, and are not escaped. */
 export interface Split {
-  /** The alive members of this half. */
+  /** The alive or suspect members on the app's side of the split. */
   readonly here: readonly { readonly name: string; readonly address: string }[];
   /**
    * The members that are running and are listed by DNS or the API server, but are separated from this fence's app. They

@@ -19,7 +19,7 @@ import { type HealthProblems, healthProblemsOf } from './health-problems.ts';
 
 export interface FenceReading {
   readonly config: FenceConfig;
-  /** The name of its app in gossip. */
+  /** The member name of the fence's app in gossip. */
   readonly app: string | undefined;
   /** Whether the fence reached its app on the last attempt. Undefined before the first attempt. */
   readonly isAppUp: boolean | undefined;
@@ -47,8 +47,8 @@ export interface FenceReading {
   /** The step to the next stage, if there is one. */
   readonly step: Step | undefined;
   /**
-   * Whether the next stage looks safe, but the probe responses that show this are too old. The fence needs new
-   * responses before it can advance.
+   * Whether the fence needs new probe responses before it can advance. The existing responses show that the next stage
+   * is safe, but they are too old.
    */
   readonly needsFreshAnswers: boolean;
   /** The higher stages that the fence could safely enter. */
@@ -63,7 +63,10 @@ export interface FenceReading {
   readonly bypass: Bypass | undefined;
   /** Whether the fence has seen a full member table recently. */
   readonly knowsMembers: boolean;
-  /** Why the fence cannot read a member table, and what it needs in order to do so. Undefined if waiting is enough. */
+  /**
+   * Why the fence cannot read a member table, and what it needs in order to do so. Undefined if the fence only has to
+   * wait for a table to arrive.
+   */
   readonly whyUnreadable: string | undefined;
   /**
    * Whether any rules define which members belong to the ring. Without them, another ring can be recognised only by its
@@ -90,8 +93,8 @@ export function readFence(fence: FenceState, nowMs: number): FenceReading {
   const { machine, evidence } = fence.adoption;
   const situation = evidence.situation();
   const next = nextStage(fence);
-  // Most rings adopt the cluster label that their apps use, but only some seconds after startup. Until then the two
-  // labels may differ, so report a mismatch only after the warm-up.
+  // Most rings adopt the cluster label that their apps use, but only some seconds after startup. Until then, the app's
+  // label may differ from the fence's label. So report a mismatch only after WARM_UP_MS.
   const keepsOtherLabel = hasOtherLabel(situation) && nowMs - situation.watchedSinceMs > WARM_UP_MS;
   return {
     config: fence.config,

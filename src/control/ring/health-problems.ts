@@ -17,16 +17,18 @@ import type { UnreachableMember } from '../identity/unreachable-members.ts';
 import { REJECTION_ROWS_MAX } from '../telemetry/recent-rejections.ts';
 import { isStale, type ListedHashRing, type ListedInstance, withoutMember } from './orphans.ts';
 
-/** A hash ring instance whose heartbeat is overdue, and that no memberlist member runs. Its strings are not escaped. */
+/**
+ * A hash ring instance that has an overdue heartbeat and no matching memberlist member. Its strings are not escaped.
+ */
 export interface Orphan extends ListedInstance {
   readonly ring: ListedHashRing;
-  /** How long the instance has been without both a memberlist member and a heartbeat. */
+  /** The time since the instance last had a memberlist member or last sent a heartbeat, whichever happened later. */
   readonly silentMs: number;
 }
 
 /**
- * When a member leaves, gossip reports within this time that its hash ring instance has left too. An instance that is
- * still listed after this time was left behind.
+ * How long gossip may take to report that a hash ring instance has left, after the instance's member has left. If the
+ * instance is still listed after this time, it was left behind.
  */
 const LEAVE_PROPAGATION_MS = 15_000;
 
@@ -114,8 +116,8 @@ function ownWrongAddress(
     ? others.some(({ address }) => !isHostLocal(address))
     : !adoption.own.has(advertised) &&
       (lacksAcks || (!others.some(isAliveOrSuspect) && adoption.missing().some(({ isApart }) => isApart)));
-  // Another member may already be reported for advertising the same address as our app. Then report our app as well,
-  // but only if that address is not on the allowlist.
+  // Our app may advertise the same address as another member that is already reported for a wrong address. In that
+  // case, report our app as well, but only if the address is not on the allowlist.
   const isShared =
     ofOthers.some((other) => other.advertised === advertised) && gossip?.member(name)?.outside === 'address';
   if (isShared) return [{ name: gossip?.wrongAddresses.appName() ?? name, advertised, sendsFrom: [] }];

@@ -52,10 +52,9 @@ export function classifiedMembers(fence: FenceState, addresses = new MemberAddre
 }
 
 /**
- * Returns the member's ownership (ours, foreign or unknown) as reports should show it. The ownership that the caller
- * passes in is based only on the member's advertised address, as the allowlist is. That can make a member look as if it
- * were outside the ring, if it is behind NAT or has several addresses. So this function also considers the member's
- * other addresses.
+ * Returns the member's ownership (ours, foreign or unknown) as reports should show it. Like the allowlist, the
+ * `standing` argument is based only on the member's advertised address. A member that is behind NAT or has several
+ * addresses can therefore appear to be outside the ring. So this function also considers the member's other addresses.
  */
 function reportedOwnership(member: MemberView, standing: Ownership, addresses: MemberAddresses): Ownership {
   const { isStripped, isMisnamed } = standing;
@@ -120,9 +119,9 @@ function weightOf({ standing, member }: ClassifiedMember): number {
       return 3;
     case 'own':
       if (member.outside !== undefined) return 4;
-      // The member's own fence (`by: 'app'`) adds the cluster label to outgoing gossip, so only the peers' fences can
-      // see that the member sends the label. So if both kinds of fence classify the member as ours, prefer a peer's
-      // fence.
+      // The member's own fence (`by: 'app'`) and a peer's fence may both classify the member as ours. Prefer the peer's
+      // fence, because only that fence can see the cluster label arrive from the member. The member's own fence adds
+      // the label itself.
       return standing.by === 'app' ? 1 : 2;
     case 'unknown':
       return standing.why === 'other_fence' ? 4 : 0;

@@ -25,8 +25,8 @@ export interface RingStep {
   /** The reasons not to advance, without duplicates. A reason comes first if it says that a member would be cut off. */
   readonly against: readonly RingObjection[];
   /**
-   * The total number of reasons not to advance. It can exceed the length of `against`, because each fence keeps only
-   * the start of its own list.
+   * The total number of reasons not to advance. It can exceed the length of `against`, because each fence reports at
+   * most OBJECTIONS_MAX of its reasons.
    */
   readonly againstTotal: number;
   /**

@@ -10,7 +10,7 @@ import { encodeText } from '../../core/protocol/codec/text.ts';
 /** An instance that is registered in a hash ring and has not left it. */
 export interface ListedInstance {
   readonly id: string;
-  /** Undefined if the instance has a host name. */
+  /** The instance's IP address. Undefined if the instance registered with a host name instead. */
   readonly ip: string | undefined;
   /** Its last heartbeat, in Unix seconds. */
   readonly heartbeatS: number;
@@ -23,8 +23,8 @@ export interface ListedHashRing {
   readonly key: string;
   readonly instances: readonly ListedInstance[];
   /**
-   * Ringfence has a table of known hash rings. These are the entries that may describe this hash ring. Empty if the key
-   * is unknown.
+   * The entries of Ringfence's table of known hash rings that could be this hash ring. Empty if the table does not have
+   * `key`.
    */
   readonly rows: readonly HashRingRow[];
 }
@@ -36,9 +36,9 @@ export interface RingPod {
 }
 
 /**
- * dskit's default heartbeat timeout. An older heartbeat does not prove that an instance is dead, because a user may
- * have made heartbeats less frequent or turned them off. So a heartbeat's age counts only for an instance that has no
- * member.
+ * dskit's default heartbeat timeout. A user may have made heartbeats less frequent or turned them off, so an older
+ * heartbeat does not prove that a hash ring instance is dead. The heartbeat's age therefore matters only if no gossip
+ * member has the instance's name.
  */
 const HEARTBEAT_TIMEOUT_S = 60;
 /** How long a restart may take, in seconds. */
@@ -51,9 +51,9 @@ export const isStale = (
 ): boolean => nowS - heartbeatS > maxS;
 
 /**
- * Returns the hash ring instances that have no member. An instance has a member if some member has the same name or the
- * same address. There is one exception. If the instances are named after their members, the address is not enough for
- * an instance with a stale heartbeat, because a new member may have taken over that address.
+ * Returns the hash ring instances that match no gossip member. An instance matches a member that has the same name or
+ * the same address. However, a new member may have taken over a dead instance's address. So if the instances are named
+ * after their members, an instance with a stale heartbeat can match only by name.
  */
 export function withoutMember<Instance extends ListedInstance>(
   instances: readonly Instance[],
@@ -67,9 +67,9 @@ export function withoutMember<Instance extends ListedInstance>(
 }
 
 /**
- * Returns how many seconds to wait before an instance without a member counts as dead. During that time, the instance
- * may come back, or the app may forget it automatically. The result is infinite if a pod with the instance's name
- * exists, and 0 if waiting will not help. `pods` is empty if the pods are unknown.
+ * Returns how many seconds to wait before a hash ring instance that matches no gossip member counts as dead. During
+ * that time, the instance may come back, or the app may forget it automatically. The result is infinite if a pod with
+ * the instance's name exists, and 0 if waiting will not help. `pods` is empty if the pods are unknown.
  */
 export function gracePeriodS(
   { id, isLeaving }: ListedInstance,
@@ -81,9 +81,9 @@ export function gracePeriodS(
   const autoForget = autoForgetS(ring);
   if (autoForget !== undefined) return Math.max(RESTART_MAX_S, autoForget + HEARTBEAT_TIMEOUT_S);
   const unready = pods.filter(({ ready }) => !ready);
-  // The instance has no pod now, but may get one. A StatefulSet creates its pods in order. So if instances are named
-  // after pods, the instance may come back while an earlier pod of its StatefulSet is unready. If instances have other
-  // names, the instance could belong to any unready pod.
+  // The instance has no pod now, but its pod may still be created. A StatefulSet creates a pod only once the earlier
+  // pods are ready. So if instances are named after pods, `ingester-2` may come back as long as `ingester-1` is
+  // unready. If instances are not named after pods, any unready pod could be the instance's pod.
   const mayComeBack = ring.instances.some((one) => names.has(one.id))
     ? unready.some(({ name }) => precedes(name, id))
     : isLeaving || unready.length > 0;

@@ -28,7 +28,7 @@ import { isStale, RESTART_MAX_S, type RingPod, splitOrdinal } from './orphans.ts
  * distinguishes a restart from a scale-down.
  */
 export interface PartitionRing extends PartitionRingDesc {
-  /** Its key in dskit's store. */
+  /** The key under which the partition ring is stored in dskit's KV store. */
   readonly key: string;
 }
 
@@ -38,11 +38,11 @@ export interface OwnerInstance {
   /** The instance's last heartbeat, in Unix seconds. */
   readonly heartbeatS: number;
   readonly hasLeft: boolean;
-  /** Whether it is proven to belong to another cluster. */
+  /** Whether the instance is proven to belong to another cluster. */
   readonly isForeign: boolean;
 }
 
-/** The other facts that are needed to check the partition rings. */
+/** The inputs for checking the partition rings, apart from the partition rings themselves. */
 export interface PartitionContext {
   readonly instances: readonly OwnerInstance[];
   /** The members that are alive. `isForeign` means proven to belong to another cluster. */

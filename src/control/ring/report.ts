@@ -39,7 +39,7 @@ import { NO_PARTITION_FACTS, type PartitionFacts, partitionFactsOf } from './par
 export interface RingReport extends MergedFences {
   /** The ring's name, escaped. */
   readonly id: string;
-  /** The totals of all fences that the ring has had in this process. */
+  /** The sum of the counters of the ring's fences in this process, including fences that have since been removed. */
   readonly counters: CounterReading;
   readonly foreignLabels: readonly LabelCount[];
 }
@@ -53,8 +53,8 @@ interface MergedFences {
   /** The ring's fences, lowest stage first. */
   readonly fences: readonly FenceReading[];
   /**
-   * The fence at the lowest stage. Idle fences, whose app has never opened the gossip port, count only if all fences
-   * are idle.
+   * The fence at the lowest stage. A fence is idle if its app has never opened the gossip port. Idle fences are ignored
+   * here, unless all fences are idle.
    */
   readonly lowest: FenceReading;
   readonly next: RingStep | undefined;
@@ -64,8 +64,8 @@ interface MergedFences {
   /** Member counts by state, from the fence that sees the most alive members. */
   readonly memberStates: ReturnType<GossipView['memberCounts']> | undefined;
   /**
-   * The alive members that another ring lists too, and whose true ring is unknown. Each value is the other ring's
-   * cluster label, escaped for display.
+   * The alive members that both this ring and another ring list, if it is unknown which ring they belong to. Each value
+   * is the other ring's cluster label, escaped for display.
    */
   readonly disputed: ReadonlyMap<ClassifiedMember, string>;
   /**
@@ -75,8 +75,8 @@ interface MergedFences {
   readonly alarms: readonly MergeAlarm[];
   readonly warnings: readonly MergeWarning[];
   /**
-   * The addresses that DNS or the API server lists, but where a member is missing. A member counts as missing if at
-   * least one fence's app knows no alive member at the address.
+   * The members that are missing from gossip. A member is missing if DNS or the API server lists its address, but at
+   * least one fence's app knows no alive member at that address.
    */
   readonly missing: readonly MissingMember[];
   /** Set if the ring has split. The description comes from the fence in the largest part of the ring. */

@@ -67,7 +67,9 @@ export class Ring implements FenceRing {
   readonly #removedFenceCounters = new ArrayBuffer(COUNTER_BYTES);
   readonly #foreignLabels = new ForeignLabelCounters(RING_FOREIGN_LABELS_MAX);
   readonly #clock: Clock;
-  /** The manual stage change of the fence that was removed last. The ring keeps it for fences that start later. */
+  /**
+   * When a fence is removed, the ring keeps that fence's last manual stage change here, for fences that start later.
+   */
   #removedFenceStep: { readonly step: ManualStep; readonly untilMs: number } | undefined;
 
   constructor({ cluster }: Pick<FenceConfig, 'cluster'>, discovery: Discovery, clock: Clock, leader = NO_LEADER) {
@@ -93,7 +95,7 @@ export class Ring implements FenceRing {
     this.#fences = [...this.#fences, fence];
   }
 
-  /** Call it before the fence stops, while its counters can still be read. */
+  /** Call this method before the fence stops, while the fence's counters can still be read. */
   remove(fence: FenceState): void {
     this.#fences = this.#fences.filter((other) => other !== fence);
     addCounters(this.#removedFenceCounters, fence.counterBuffers());
@@ -103,9 +105,9 @@ export class Ring implements FenceRing {
   }
 
   /**
-   * Returns how long the ring remembers a removed fence's last manual stage change. If the change lowered the stage,
-   * the ring remembers it only until the leader has had time to learn of it. Otherwise a user could not reset the ring
-   * by deleting the GossipRing.
+   * Returns how long the ring remembers a manual stage change after its fence has been removed. A change that lowered
+   * the stage is kept only until the leader has had time to learn of it. If the ring kept it longer, a user could not
+   * reset the ring by deleting the GossipRing.
    */
   #keptMs(step: ManualStep): number {
     if (step.kind !== 'down') return Number.POSITIVE_INFINITY;
@@ -192,8 +194,8 @@ export class Ring implements FenceRing {
     return this.#fences
       .filter((fence) => among.includes(fence))
       .map((fence) => {
-        // A fence rewrites nothing at `observe`. If it must add or strip the cluster label for its app, it goes to its
-        // lowest possible stage instead.
+        // Some fences must add or strip the cluster label for their app, but a fence rewrites nothing at `observe`. So
+        // a request for `observe` moves each fence to the lowest stage that it can run at (`floor`).
         const stage = request.stage === 'observe' ? fence.config.floor : request.stage;
         return { fence, machine: fence.adoption.machine, wanted: { ...request, stage } };
       });

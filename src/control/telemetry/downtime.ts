@@ -7,9 +7,8 @@ import type { Absences, DataPath, FenceContext } from '../../proxy/contract.ts';
 import { spanText, trafficText } from '../adoption/readiness/texts.ts';
 
 /**
- * More downtime than this within an hour needs attention. The kernel fallback (the nftables rules that take over from
- * the fence) stays active for three seconds after the fence is back, and those seconds count as downtime too. Even so,
- * a restart or a busy node causes less downtime than this.
+ * More downtime than this within an hour needs attention. A restart or a busy node causes less. Downtime includes the
+ * three seconds for which the kernel fallback keeps forwarding gossip after the fence is back.
  */
 export const LONG_DOWNTIME_MS = 30_000;
 /**

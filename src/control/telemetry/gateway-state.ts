@@ -70,7 +70,7 @@ export interface UnfencedPort {
   readonly port: number;
   /** Whether this is Consul's WAN gossip port, which connects datacenters. */
   readonly isWan: boolean;
-  /** Sentences that explain which setting fences the port. */
+  /** Sentences that tell the user what to configure so that the port gets a fence. */
   readonly advice: string;
 }
 
@@ -87,8 +87,8 @@ export interface ApiServerState {
 }
 
 /**
- * The leader among the gateways combines all rings in the cluster into one report. This is that report, or the
- * escaped reason why there is no leader.
+ * The leader's report on all rings in the cluster. If no gateway is the leader, `why` gives the reason, escaped for
+ * display.
  */
 export type ClusterState =
   | { readonly leader: string; readonly isLeader: boolean; readonly rings: readonly ClusterRing[] }
@@ -125,8 +125,8 @@ export interface ClusterRing {
   readonly goal?: string | undefined;
   readonly verdict: WordedAnswer & { readonly code?: string | undefined };
   /**
-   * The ring's findings, most severe first. A finding at level `note` is included only if it can be the ring's
-   * headline. Missing if the leader runs an earlier release of Ringfence.
+   * The ring's findings, most severe first. A finding at level `note` is included only if it can determine the ring's
+   * overall verdict. The field is missing if the leader runs an earlier release of Ringfence.
    */
   readonly findings?: readonly ReportedFinding[] | undefined;
   /** The change to the next higher stage, with a sentence for each reason that blocks it. */

@@ -7,7 +7,7 @@ import { NOT_LISTED_YET } from '../../core/policy/reason.ts';
 import { listingOf, type Source } from '../../core/policy/source.ts';
 import type { Rejection } from '../../proxy/contract.ts';
 
-/** Returns one escaped line, or undefined if there is nothing to add. */
+/** Returns extra detail about a rejected peer, as one escaped line. Returns undefined if there is no such detail. */
 export type PeerText = (rejection: {
   readonly peer: Pick<Rejection['peer'], 'address'>;
   readonly unlisted?: boolean;

@@ -29,7 +29,7 @@ export interface RejectionRow extends Pick<Rejection, 'direction' | 'transport' 
   readonly wouldRejectAt: Rejection['wouldRejectAt'] | undefined;
   /** Whether the only cause of the latest rejection was that DNS did not list the peer (`Rejection.unlisted`). */
   readonly unlisted: boolean;
-  /** The peer's latest endpoint. Its port varies. */
+  /** The peer's address and port in the latest rejection. Earlier rejections in this row may have had other ports. */
   readonly peer: Endpoint;
   /** The sender's label as last seen, escaped. */
   readonly label: string;

@@ -72,9 +72,11 @@ export class AdvertisedPort {
   }
 
   /**
-   * Returns the app's advertised endpoint if that endpoint bypasses the fence. A bypassed fence may see no more gossip,
-   * so the result stays valid until the app writes its next member table. Returns undefined while packets still reach
-   * the fence, for example because a firewall rule redirects the app's port.
+   * Returns the app's advertised endpoint if that endpoint bypasses the fence. Returns undefined while packets still
+   * reach the fence, for example because a firewall rule redirects the app's port.
+   *
+   * The result does not expire, because a bypassed fence may never see gossip again. It stays valid until the app sends
+   * its next member table.
    */
   pastFence(nowMs: number): Endpoint | undefined {
     if (this.#found === undefined || this.isReached(nowMs)) return undefined;
@@ -84,7 +86,7 @@ export class AdvertisedPort {
 
 export interface Bypass {
   readonly advertised: Endpoint;
-  /** A description of what the app should advertise instead. */
+  /** Describes the fence's endpoint, which the app should advertise instead of `advertised`. */
   readonly fence: string;
 }
 

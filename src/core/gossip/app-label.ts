@@ -1,6 +1,6 @@
 /**
- * The label that the app puts on its own frames. If the settings assume a different label, the fence cuts the app off
- * at `accept` or higher.
+ * Tracks which cluster label the app puts on its own frames. If the fence is configured to expect a different label, it
+ * cuts the app off at `accept` or higher.
  */
 
 import type { LabelMode } from '../policy/stage.ts';

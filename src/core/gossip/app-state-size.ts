@@ -14,7 +14,7 @@ export interface AppStateSize {
   readonly compressedBytes: number | undefined;
 }
 
-/** The settings under `limits`, in bytes. */
+/** The size limits from the `limits` section of the configuration, in bytes. */
 export type StateLimits = Readonly<Record<'userStateBytes' | 'decompressedBytes' | 'holdBytes', number>>;
 
 export interface LimitUse {

@@ -30,7 +30,7 @@ interface Contest {
   readonly id: string;
   /** The latest heartbeat of each address, in seconds. */
   readonly heartbeats: Map<string, number>;
-  /** The address of the process that wrote the most recent new heartbeat. */
+  /** The address of the last process that advanced its heartbeat. */
   writer: string;
   overwrites: number;
   lastMs: number;

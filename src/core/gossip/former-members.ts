@@ -1,9 +1,10 @@
 /**
  * Recognises former members: members and dskit instances that belonged to this ring and have died. DNS and the API
- * server stop listing a dead member's address while gossip still mentions it, so the member would look foreign.
+ * server stop listing a dead member's address while gossip still mentions the member. The member would then look
+ * foreign, as if this ring had merged with another.
  *
- * The only effect is that a former member is not reported as a suspected merge. Its address stays off the allowlist. If
- * it shows any sign of life, it stops counting as a former member.
+ * Recognising a former member only stops the fence from reporting a suspected merge. The member's address stays off the
+ * allowlist. A member that shows any sign of life no longer counts as a former member.
  */
 import { createIdentity, type IdentityRules } from '../policy/admission.ts';
 import { instanceIds } from './gossip.ts';
@@ -35,10 +36,11 @@ interface RingHistory {
  * - DNS or the API server listed its address for an alive member.
  * - It has the same workload name as a member on the allowlist, and its heartbeat stopped before the fence started.
  *
- * An instance has died if no member is alive at its address, and it has sent no heartbeat within HEARTBEAT_MS from an
- * address that is off the allowlist.
+ * An instance has died if both of these are true:
+ * - No member is alive at its address.
+ * - In the last HEARTBEAT_MS, it has sent no heartbeat while it was off the allowlist.
  *
- * A name that violates `admit.names` never counts as belonging to this ring.
+ * A member or instance whose name violates `admit.names` never counts as belonging to this ring.
  */
 export function formerAmong({
   nowMs,
@@ -65,12 +67,12 @@ export function formerAmong({
   }
   const formerInstances = instances.filter(isUnlisted).filter((instance) => {
     const { id, ip, wasListed, atStart, outsideBeatMs, fromOtherRing } = instance;
-    // If a dskit instance died before the fence started, only its name can show that it belonged to this ring.
+    // If a dskit instance died before the fence started, the fence never saw its address on the allowlist. The
+    // instance's workload name is then the only evidence that it belonged to this ring.
     const wasOurs = wasListed || (atStart && outsideBeatMs === 0 && workloads.has(workloadOf(id)));
     return wasOurs && !fromOtherRing && !inDoubt.has(ip) && !outsideName(id);
   });
-  // A member does not count as a dead member of this ring while a dskit instance at its address is unaccounted for. An
-  // instance is accounted for if it has left or is in `formerInstances`.
+  // A member counts as a former member only if every dskit instance at its address has left or is in `formerInstances`.
   const cleared = new Set(formerInstances);
   for (const one of instances) if (one.state !== 'LEFT' && !cleared.has(one)) inDoubt.add(one.ip);
   const formerMembers = members.filter(isUnlisted).filter(({ name, address, admitted }) => {

@@ -27,10 +27,10 @@ export const JOINS_MAX = 32;
 export const JOIN_MEMBERS_MAX = 8;
 
 /**
- * When our app lists only itself, the fence normally concludes that the app has restarted, and clears its recorded
- * joins. But an app may join several times at startup. If the first join reached only the app itself, the app still
- * lists only itself in the next join. So for this long after the app's last indirect join, the fence does not conclude
- * that it has restarted.
+ * If our app's member table lists only the app, the fence normally concludes that the app has restarted, and forgets
+ * the app's joins. But an app may join several times at startup. If the first join reached only the app itself, the
+ * table is unchanged in the next join. So for this long after recording a join by the app, the fence does not conclude
+ * that the app has restarted.
  */
 const SAME_START_MS = 2_000;
 
@@ -64,9 +64,9 @@ export class IndirectJoins {
 
   /**
    * Checks a complete member table from our ring's gossip. `listsPeer` says whether the table has a member at the
-   * peer's address. If a peer sends its table during a join and `listsPeer` is false, the join is recorded as indirect.
-   * If our app sends a table that lists only the app, the app may have restarted. A restart clears the app's recorded
-   * joins.
+   * peer's address. If a peer sends its table during a join and `listsPeer` is false, the join went through another
+   * address, such as a load balancer's. This method records such a join. If our app sends a table that lists only the
+   * app, the app may have restarted. A restart clears the app's recorded joins.
    */
   table(source: FrameSource, isJoin: boolean, names: readonly string[], listsPeer: boolean): void {
     const { peer, direction, labelState, atMs } = source;

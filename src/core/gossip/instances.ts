@@ -18,8 +18,8 @@ import { isAliveOrSuspect, type Member } from './members.ts';
 import { PartitionRings, type ValueKind } from './partition-rings.ts';
 
 /**
- * A key or an instance expires if gossip has not mentioned it for this long. dskit itself drops an instance minutes
- * after it left.
+ * The fence forgets a KV key or a hash ring instance if gossip has not mentioned it for this long. dskit itself forgets
+ * an instance a few minutes after the instance leaves.
  */
 export const KV_SILENT_MS = 60 * 60_000;
 
@@ -69,12 +69,18 @@ export interface KvInstance extends RingInstance {
   readonly latestTimestamp: number;
   /** When a new heartbeat last arrived, or 0 if never. */
   readonly heartbeatMs: number;
-  /** When a new heartbeat last arrived while the instance's name or address did not match the allowlist. 0 if never. */
+  /**
+   * The time of the last new heartbeat from outside the allowlist, or 0 if there was none. An instance is outside the
+   * allowlist if its name or address does not match.
+   */
   readonly outsideBeatMs: number;
   readonly outside: Outside | undefined;
 }
 
-/** Describes a KV pair in gossip: whether its value is complete, and which of its instances our app gets to see. */
+/**
+ * Describes a KV pair in gossip. It says whether the value is a full copy or a partial update, and which hash ring
+ * instances in the value reach our app.
+ */
 interface PairView {
   /** Whether quarantine strips the instance before it reaches the app. */
   strips(instance: RingInstance): boolean;
@@ -82,14 +88,15 @@ interface PairView {
 }
 
 /**
- * If our app sends a complete hash ring that lacks an instance, the instance has left. The exception is an instance
- * that gossip mentioned within this time, because it may have reached the app only after the app sent the hash ring.
+ * When our app sends its full copy of a hash ring, the fence assumes that any missing instance has left. But the app
+ * may not have heard of a new instance yet. So the fence makes an exception for instances that gossip has mentioned
+ * within this time.
  */
 const JUST_NAMED_MS = 10_000;
 
 /**
- * A new instance appears in gossip as soon as it registers. So if the gap between registration and first appearance
- * exceeds this limit, the instance comes from another ring. The limit is larger than clock skew and gossip delay.
+ * A new hash ring instance appears in gossip as soon as it registers. So if an instance first appears more than this
+ * long after it registered, it comes from another ring. The limit is larger than clock skew and gossip delay.
  */
 const REGISTERED_BEFORE_MS = 10 * 60_000;
 
@@ -179,8 +186,8 @@ export class Instances {
     const certain = new Set(listed);
     const seen = new Set<string>();
     for (const { address } of members) {
-      // If several members have had this address, DNS or the API server may still list it for an earlier member. The
-      // fact that the address is listed then proves nothing about the instance.
+      // If several members have had this address, the entry in DNS or in the API server may be left over from an
+      // earlier member. So the entry proves nothing about the instance that has the address now.
       if (seen.has(address)) certain.delete(address);
       seen.add(address);
     }
@@ -195,8 +202,8 @@ export class Instances {
     this.#identity = identity;
     for (const instance of this.#instances.values()) {
       instance.outside = this.#outside(instance.id, instance.ip);
-      // A new instance normally sends its first heartbeats before DNS lists it. So once the instance matches the
-      // allowlist, forget that it sent heartbeats without matching.
+      // A new instance normally sends its first heartbeats before DNS lists it, so those heartbeats come from outside
+      // the allowlist. Forget them once the instance matches the allowlist.
       if (instance.outside === undefined) instance.outsideBeatMs = 0;
     }
   }
@@ -224,9 +231,9 @@ export class Instances {
     if (same?.state !== instance.state) this.changes++;
     if (known !== undefined) this.duplicateIds.record(tableKey, instance, known, atMs);
     const isNewHeartbeat = same !== undefined && instance.timestamp > same.latestTimestamp;
-    // Whether the instance has sent a new heartbeat although its name or address does not match the allowlist. A higher
-    // timestamp normally means a new heartbeat. But just after the fence first sees an instance, peers may still relay
-    // old heartbeats. During that period, the timestamp must also be later than the time when the fence first saw the
+    // `beatsOutside` is true for a new heartbeat from an instance whose name or address does not match the allowlist. A
+    // higher timestamp normally means a new heartbeat. But peers may still relay old heartbeats for a newly seen
+    // instance. So for the first JUST_NAMED_MS, a heartbeat counts only if it was sent after the fence first saw the
     // instance.
     const beatsOutside =
       same?.outside !== undefined &&

@@ -1,8 +1,8 @@
 /**
  * Detects that the fence's gossip keys do not match the ring's keys. Anyone can send bytes that no key decrypts, so the
  * check relies on the app's own frames. However, in listen mode the fence does not intercept the app's traffic, so it
- * sees little of what the app sends. Frames from peers therefore count too, but only until the keys have decrypted one
- * frame.
+ * sees little of what the app sends. A peer's frame that fails to decrypt therefore counts too, unless the keys have
+ * already decrypted some other frame.
  */
 import { type FrameSource, isFromPeer, isOwnGossip } from './gossip.ts';
 

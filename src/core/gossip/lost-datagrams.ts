@@ -21,9 +21,9 @@ interface Run {
   count: number;
   lastMs: number;
   /**
-   * When the member first and last sent data over TCP during this run of retried pings, or 0 if never. The app also
-   * retries pings if a member is completely unreachable. So retries show that UDP is blocked only while TCP is known to
-   * work.
+   * When the member first and last sent data over TCP since the app began to retry its pings, or 0 if never. The app
+   * also retries pings if a member is completely unreachable. So the retries prove that UDP is blocked only if TCP is
+   * known to work.
    */
   firstStreamMs: number;
   streamMs: number;
@@ -32,8 +32,8 @@ interface Run {
 export class LostDatagrams {
   readonly #runs: BoundedTable<Run & { readonly address: string }>;
   /**
-   * The retried pings of all members combined. In a large ring, the app pings each member too rarely to rely on the
-   * counts for single members.
+   * The pings that the app retried over TCP, for all members combined. In a large ring, the app pings each member so
+   * rarely that the count for one member is not enough.
    */
   #ofAll: Run | undefined;
 
@@ -66,7 +66,7 @@ export class LostDatagrams {
     this.#ofAll = extended(this.#ofAll);
   }
 
-  /** The addresses from which no datagram arrives. */
+  /** Returns the addresses of the members that respond over TCP, but from which no UDP datagram arrives. */
   all(nowMs: number): readonly string[] {
     this.#runs.prune(({ lastMs }) => nowMs - lastMs > LOST_PING_KEPT_MS);
     const isAnsweredLate = ({ firstStreamMs, streamMs }: Run) => streamMs - firstStreamMs >= LOST_PINGS.spanMs;

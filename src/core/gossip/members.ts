@@ -1,10 +1,11 @@
 /**
  * Tracks the members in our own gossip, as our app sees them. It follows memberlist's state.go (`aliveNode`,
  * `suspectNode`, `deadNode` and `mergeState`), without timers and refutation. The differences are:
- * - The rows in our app's push/pull are the app's own member table, so they are accepted unchanged. The app's other
- *   messages may move a member to another address, because the app only repeats what it has already accepted.
+ * - Our app's push/pull contains the app's own member table, so its entries are accepted unchanged.
+ * - Our app's other messages are allowed to change a member's address, because the app only repeats what it has already
+ *   accepted.
  * - A member that has been gone for REAPED_MS may return with any incarnation, as after state.go `resetNodes`.
- * - A suspect member stays suspect until gossip clears it or declares it dead.
+ * - A suspect member stays suspect until gossip reports it as alive or dead.
  */
 import type { Identity, Outside } from '../policy/admission.ts';
 import type { LabelState } from '../policy/decide.ts';
@@ -65,9 +66,9 @@ export interface Member {
   /** Which kind of rule the member violates, if any: the rule for allowed addresses or the rule for allowed names. */
   readonly outside: Outside | undefined;
   /**
-   * Whether the member's address and name have ever been allowed while the member was at `address`. The current result
-   * (`outside`) is not enough to tell whether the member is ours, because DNS drops members that are cut off or not
-   * ready.
+   * Whether the allowlist has ever allowed this member, with its name and its current address. `outside` says only
+   * whether the member is allowed now. That does not show whether the member is ours, because DNS drops members that
+   * are cut off or not ready.
    */
   readonly admitted: boolean;
   /**
@@ -239,13 +240,13 @@ export class Members {
     return this.#table.values().filter((member) => !isApp(member));
   }
 
-  /** Records that the member table of `peer` introduced the member. That table belongs to another ring. */
+  /** Records that the member entered our gossip through another ring's member table. `peer` sent that table. */
   noteBringer(name: string, peer: FrameSource['peer']): void {
     const member = this.#table.get(name);
     if (member !== undefined) member.broughtBy ??= peer;
   }
 
-  /** Removes members that have long been dead or left, and members that gossip no longer mentions. */
+  /** Removes members that died or left long ago, and members that gossip no longer mentions. */
   prune(nowMs: number): void {
     const before = this.#table.size;
     const goneMs = Math.max(GONE_MS, this.#options.keptMs ?? 0);
@@ -358,7 +359,7 @@ export class AppName {
     this.#isLocal = isLocal;
   }
 
-  /** Undefined until it is known. */
+  /** The app's member name, or undefined if the name is not known yet. */
   get name(): string | undefined {
     return this.#shown ?? this.#local;
   }
@@ -369,8 +370,9 @@ export class AppName {
   }
 
   /**
-   * Records that the app reported a member as alive. Reports from peers are not recorded, because what a peer says
-   * about our address proves nothing.
+   * Call this when the app reports a member as alive. If the member has the app's own address and port, its name is
+   * recorded as the app's name. Do not call this for a peer's report, because a peer's claim about the app's address
+   * proves nothing.
    */
   named(name: string, address: string, port: number): void {
     if (this.#isLocal(address, port)) this.#local = name;
@@ -380,7 +382,7 @@ export class AppName {
 
 /**
  * What the fence knows about a member or a hash ring instance, from gossip and from the rules for allowed addresses and
- * names. adoption/readiness/ownership.ts uses these fields to decide which ring it belongs to.
+ * names. adoption/readiness/ownership.ts uses these fields to decide which ring the member or instance belongs to.
  */
 export interface GossipSigns {
   /** Whether it is our own app. */
@@ -399,7 +401,7 @@ export interface GossipSigns {
   readonly isMisnamed?: boolean | undefined;
 }
 
-/** A member, together with what the fence has learned from frames that the member's address sent. */
+/** A member, together with what the fence has learned from the frames that came from the member's address. */
 export interface MemberView extends Member, Omit<GossipSigns, 'outside'> {
   /** Whether it is our own app. */
   readonly app: boolean;
@@ -424,8 +426,9 @@ export function isAliveOrSuspect({ state }: { readonly state: MemberState | unde
 }
 
 /**
- * A member counts as missing from a full member table if gossip last mentioned the member more than this long before
- * the table arrived. This margin is several times the duration of a push/pull.
+ * A full member table mentions every member in it. So if the last mention of a member is older than the table, the
+ * member is missing from the table. The mention must be older by more than this margin, which is several times the
+ * duration of a push/pull.
  */
 const FORGOTTEN_MS = 60_000;
 

@@ -30,7 +30,10 @@ export interface OpenJoin extends Contact {
   readonly otherLabel?: string;
 }
 
-/** Returns undefined if the frame's transport is not known. */
+/**
+ * Returns the details needed to contact the frame's peer later. Returns undefined if the frame uses TLS or an unknown
+ * transport.
+ */
 export function contactOf({ peer: { address }, transport, atMs }: FrameSource): Contact | undefined {
   return transport === 'tls' || transport === 'unknown' ? undefined : { address, transport, atMs };
 }
@@ -49,8 +52,8 @@ export class OpenJoins {
   #unanswered: Contact | undefined;
 
   /**
-   * Records a stream that the fence rejected. Any stream may have been a join, because encryption hides the message
-   * type.
+   * Records a stream that the fence rejected as a failed join. Encryption hides the message type, so the fence assumes
+   * that any rejected stream may have been a join.
    */
   frame(source: FrameSource): void {
     const { rejected, kind, labelState, label } = source;
@@ -59,7 +62,10 @@ export class OpenJoins {
     else if (labelState === 'foreign' && isFromPeer(source)) this.#open(source, { otherLabel: hexOf(label) });
   }
 
-  /** Records the start of a join push/pull. The app's join stays open until the response is read. */
+  /**
+   * Records the start of a join push/pull. A join by our app counts as unsuccessful until the fence has read the peer's
+   * response.
+   */
   join(source: FrameSource): void {
     if (!isOwnGossip(source) || source.answer) return;
     if (source.direction === 'outbound') this.#open(source);

@@ -42,8 +42,8 @@ export interface GossipedPartitionRing extends PartitionRingDesc {
    */
   readonly wholeMs: number;
   /**
-   * When and why the fence last failed to read this partition ring. A KV value may be unreadable, or too large for the
-   * tables.
+   * When and why the fence last failed to read this partition ring. A KV value may be malformed, or may exceed a size
+   * limit such as PARTITION_ENTRIES_MAX.
    */
   readonly unread: { readonly atMs: number; readonly reason: CodecReason } | undefined;
 }

@@ -41,9 +41,9 @@ const ADDRESS_AT = 8;
 const READ_TRIES_MAX = 4;
 
 /**
- * The kind of peer that a record is written for. `proven` means that the peer has recently sent our cluster label. Such
- * a peer's record can be evicted only to store another `proven` peer. Losing the record of an `unknown` peer is
- * harmless.
+ * The kind of peer whose record is being written. A `proven` peer has recently sent our cluster label, and only another
+ * `proven` peer can evict its record. A `member` has no such protection, but losing its record updates `lastLossMs`.
+ * Losing the record of an `unknown` peer is harmless.
  */
 type Writer = 'unknown' | 'member' | 'proven';
 
@@ -308,8 +308,8 @@ type TimeField = (typeof FIELD)[keyof typeof FIELD];
 export type ReadTime = (field: TimeField) => number;
 
 /**
- * How long after we send a frame a datagram from the same peer may count as the response. memberlist's probes finish
- * within ProbeInterval, which is 1 s for a LAN and 5 s for a WAN.
+ * After we send a frame to a peer, a datagram from that peer may count as the response for this long. memberlist's
+ * probes finish within ProbeInterval, which is 1 s for a LAN and 5 s for a WAN.
  */
 export const ANSWER_WINDOW_MS = 5_000;
 

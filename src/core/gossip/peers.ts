@@ -48,7 +48,7 @@ export interface PeerRecord {
   readonly unlabelled: { readonly count: number; readonly sinceMs: number; readonly lastMs: number } | undefined;
 }
 
-/** The current conclusions from the evidence about an address. */
+/** What the table currently knows about an address, based on the cluster labels that the address has sent. */
 interface Memory {
   /** The address sent our label within `windowMs`, and no foreign label since. */
   readonly proven: boolean;
@@ -92,15 +92,16 @@ export interface PeerTable {
   /** Whether we sent a frame to the address and port within `windowMs`. */
   sentTo(address: Uint8Array, port: number, nowMs: number): boolean;
   /**
-   * Returns copies of all records that have not expired. Pass `addresses` to get only the label evidence for each
-   * address, without the records of the ports that we sent frames to. Those are numerous when the app answers a flood.
+   * Returns copies of all records that have not expired. If `only` is `addresses`, returns only the records of which
+   * cluster labels each address sent. This omits the records of where we sent frames, which are numerous when the app
+   * answers a flood.
    */
   records(nowMs: number, only?: 'addresses'): PeerRecord[];
   /** How often the table has evicted an unexpired record or failed to store a new one. */
   evictions(): number;
   /**
-   * When the table last evicted evidence about a member, or 0 if never. No evidence about a member has been lost since
-   * then. Evictions of unknown peers do not count.
+   * Returns the time at which the table last evicted a member's record, or 0 if it never has. No evidence about a
+   * member has been lost since then. Evictions of unknown peers do not count.
    */
   lastLossMs(): number;
 }
@@ -144,7 +145,8 @@ export function createPeerTable(buffer: ArrayBufferLike, options: PeerTableOptio
       const slot = records.open(place, nowMs, 'unknown');
       if (slot < 0) return;
       records.stamp(slot, FIELD.foreign, 0);
-      // The address was reassigned, so its next change of label counts as the first one.
+      // Two switches between our label and a foreign one would mark the address as shared. The address was reassigned,
+      // so forget any earlier switch.
       records.stamp(slot, FIELD.switched, 0);
       records.close();
     },
@@ -192,8 +194,8 @@ function memoryOf(bits: number): Memory {
 }
 
 /**
- * Another thread may give a record to a different peer while a reader is reading it. The reader then tries again, up to
- * this limit.
+ * The maximum number of attempts to read a record. A read must be repeated if another thread reuses the record for a
+ * different peer during the read.
  */
 const MEMORY_TRIES_MAX = 4;
 
@@ -206,7 +208,7 @@ export const MEMORY = { proven: 1, foreign: 2, ambiguous: 4 } as const;
  */
 export const STAMP_FRESH_MS = 100;
 
-/** The MEMORY bits that follow from a record's times. */
+/** Computes the MEMORY flags from a record's timestamps. */
 function memoryBits(
   own: number,
   foreign: number,

@@ -1,6 +1,7 @@
 /**
- * Reads packets (inspectPacket) and streams (createStreamInspection) into the gossip view. It handles alive, suspect
- * and dead messages, push/pulls and dskit's KV pairs. Encrypted frames are decrypted with the gossip keys.
+ * Decodes packets (inspectPacket) and streams (createStreamInspection), and records their content in GossipView, the
+ * fence's model of the ring. This code handles alive, suspect and dead messages, push/pulls and dskit's KV pairs.
+ * Encrypted frames are decrypted with the gossip keys.
  *
  * Inspection runs after a frame was forwarded, possibly in another thread. The data path uses the cheap functions
  * isSkipped and createStreamInterest to find out which bytes inspection does not need. All of this code is pure and
@@ -56,8 +57,8 @@ export function inspectPacket(
   const opened = looksEncrypted(bytes) ? (open?.(source, bytes) ?? failed('no_key', 0)) : undefined;
   const form = opened?.ok === true ? opened.value.form : undefined;
   const plain = opened?.ok === true ? opened.value.plain : bytes;
-  // A fence also sends pings of its own. They do not show whether its app uses labels or how the app encrypts, so do
-  // not record them as frames from that member.
+  // A fence also sends pings of its own. Those pings do not show whether the sender's app uses cluster labels, or how
+  // that app encrypts. So do not record them as frames from the app.
   if (!isFencePing(plain)) gossip.frame(source, form);
   if (bytes.length > maxBytes) return unread(failed('expanded_limit', maxBytes), bytes);
   if (opened?.ok === false) return unread(opened, bytes);
@@ -101,8 +102,8 @@ function unread(failure: CodecFailure, bytes: Uint8Array): Inspected {
 }
 
 /**
- * A busy peer may send only packets that inspection skips (isSkipped). Its record in the gossip view may then be out of
- * date by this much, so that the record need not be updated for every packet.
+ * A busy peer may send many packets whose content inspection does not read (isSkipped). To save work, the fence uses
+ * such a packet to update its record of the peer only if this much time has passed since the last update.
  */
 export const SENDER_FRESH_MS = 100;
 
@@ -328,8 +329,8 @@ class StreamInspection {
   }
 
   #noteFrame(start: Uint8Array, form: SealForm | undefined): void {
-    // A fence also sends pings of its own. They do not show whether its app uses labels or how the app encrypts, so do
-    // not record them as frames from that member.
+    // A fence also sends pings of its own. Those pings do not show whether the sender's app uses cluster labels, or how
+    // that app encrypts. So do not record them as frames from the app.
     if (!isFencePing(start)) this.#gossip.frame(this.#source, form);
   }
 
@@ -434,20 +435,23 @@ function isRead(state: StreamProgress['state'], wantsUser: boolean): boolean {
   return state === 'done' || state === 'failed' || (state === 'body' && !wantsUser);
 }
 
-/** Follows one direction of a stream on the data path, to determine how much of it inspection needs. */
+/** Follows one direction of a stream on the data path, to determine how many bytes must be passed to inspection. */
 export function createStreamInterest(source: Pick<FrameSource, 'transport'>): StreamInterest {
   return new StreamInterest(source);
 }
 
 /**
- * Determines how many bytes of a stream inspection needs. This class runs on the data path, where slow work delays
- * packets. So it skips over a push/pull's member rows, and never decrypts or decompresses (15 KB can decompress to 20
- * MB).
+ * Determines how many of a stream's bytes must be passed to inspection. This class runs on the data path, where slow
+ * work delays packets. So it skips over a push/pull's member rows, and never decrypts or decompresses (15 KB can
+ * decompress to 20 MB).
  */
 class StreamInterest {
   readonly #reader;
   #wantsUser = false;
-  /** The header of an encrypted message. */
+  /**
+   * Collects the header of an encrypted message, which gives the message's size. Undefined if the message is not
+   * encrypted.
+   */
   #sealed: ByteQueue | undefined;
   #isCompressed = false;
   #bytes = 0;

@@ -1,11 +1,13 @@
 /**
  * Determines, without keys, whether the app and each peer can decrypt each other's gossip.
  *
- * A fenced member that predates labels encrypts without associated data, while a member with native label support uses
- * its label as associated data. Neither can decrypt the other's gossip: each drops the packets silently, and responds
- * to streams with an encrypted error. The fence can observe two things: whether encrypted frames carry a label header,
- * and the length of encrypted responses (readSealedAnswer). It cannot tell a different key from different associated
- * data. Without a response, the state stays unknown.
+ * Memberlist versions without label support encrypt without associated data, even behind a fence. A member with native
+ * label support uses its label as associated data. Two such members cannot decrypt each other's gossip: each drops the
+ * packets silently, and responds to streams with an encrypted error.
+ *
+ * The fence can observe two things: whether encrypted frames carry a label header, and the length of encrypted
+ * responses (readSealedAnswer). It cannot tell whether the keys differ or the associated data does. Without a response,
+ * the peer's state stays unknown.
  */
 import { looksEncrypted, readSealedAnswer, SEALED_ANSWER_HEAD_BYTES } from '../protocol/encryption.ts';
 import { MESSAGE_TYPE } from '../protocol/message-type.ts';
@@ -13,8 +15,8 @@ import { BoundedTable } from './bounded.ts';
 import { type FrameSource, isFromPeer, isOwnGossip } from './gossip.ts';
 
 /**
- * Whether the receiver could decrypt what the sender encrypted. Only some responses reveal this, and the latest of
- * those decides.
+ * Whether the receiver could decrypt what the sender encrypted. Only some responses reveal this. The verdict comes from
+ * the most recent response that does.
  */
 type SealVerdict = 'opened' | 'refused' | 'unknown';
 
@@ -40,20 +42,29 @@ export interface SealedPeer {
 
 interface SealsOptions {
   /**
-   * The maximum number of addresses to remember. An address is evicted first if no response has shown whether
-   * decryption succeeded.
+   * The maximum number of addresses to remember. When the table is full, it first evicts the addresses for which no
+   * response has shown whether decryption works.
    */
   readonly peers: number;
-  /** How long an observed frame or response counts towards a peer's state. */
+  /**
+   * How long an observed frame or response is used to decide whether the app and a peer can decrypt each other's
+   * gossip.
+   */
   readonly windowMs: number;
-  /** Called when a peer's state changes to `apart`. */
+  /**
+   * Called when a peer's state changes to `apart`, which means that the app or the peer could not decrypt the other's
+   * streams.
+   */
   onApart(peer: SealedPeer): void;
 }
 
 export interface Seals {
   /** Records a packet. `bytes` is the payload after the label. */
   packet(source: FrameSource, bytes: Uint8Array): void;
-  /** Follows one direction of a stream after its label. `push` returns false once no more bytes are needed. */
+  /**
+   * Inspects one direction of a stream. Pass the bytes that follow the label header to `push`, which returns false once
+   * it needs no more.
+   */
   stream(source: FrameSource): { push(chunk: Uint8Array): boolean };
   peers(nowMs: number): readonly SealedPeer[];
   /** The number of addresses that were evicted. */

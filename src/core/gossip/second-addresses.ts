@@ -65,7 +65,7 @@ export class SecondAddresses {
     this.#table.prune(({ atMs }) => atMs < beforeMs);
   }
 
-  /** Returns the alive member with this name, unless it is our own app. */
+  /** Returns the member with this name if it is alive or suspect, and is not our own app. */
   #other(name: string): Tuple | undefined {
     const member = this.#members.get(name);
     if (member === undefined || !isAliveOrSuspect(member) || this.#members.isApp(name)) return undefined;

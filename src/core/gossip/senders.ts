@@ -38,8 +38,8 @@ export const ANY_PORT = 0;
 export class SenderTable {
   readonly #table: BoundedTable<SenderRecord>;
   /**
-   * Incremented for each frame that has a foreign label, or a different label from its sender's previous frame. A new
-   * sender has no previous frame, so its label is compared with that of the most recent sender.
+   * Counts the frames whose cluster label is foreign or has changed since the sender's previous frame. The first frame
+   * from a new sender is compared with the last frame from any sender. Responses on a TCP stream are not counted.
    */
   changes = 0;
   #lastLabelState: LabelState | undefined;

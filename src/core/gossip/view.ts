@@ -67,7 +67,7 @@ import { WrongAddresses } from './wrong-addresses.ts';
 
 export interface GossipViewOptions {
   /**
-   * When the fence started. For the next `warmUpMs`, the fence is still learning which members are ours (MergeWatch).
+   * When the fence started. It then spends a warm-up period (`warmUpMs`) learning which members are ours (MergeWatch).
    */
   readonly startedMs: number;
   /** Whether the app was already gossiping when the fence started. Defaults to false. */
@@ -75,8 +75,8 @@ export interface GossipViewOptions {
   /** Defaults to WARM_UP_MS. Use 0 if the order of all frames is known, as in a capture. */
   readonly warmUpMs?: number;
   /**
-   * How long dead members are remembered, so that the readiness check waits for them. It equals `windowMs` of the peer
-   * table (peers.ts).
+   * The minimum time for which the view remembers a dead member, so that the safety check for a stage change can wait
+   * for that member. The peer table (peers.ts) uses the same `windowMs`.
    */
   readonly windowMs?: number;
   /**
@@ -90,7 +90,7 @@ export interface GossipViewOptions {
   readonly limits?: Partial<RingLimits>;
   /** Whether the address sent our label within `memory.window` (peers.ts). */
   proven(address: string, nowMs: number): boolean;
-  /** Recognises our own app's address and port. By default none matches. */
+  /** Whether an address and port are those of our own app. The default always returns false. */
   isLocal?: IsLocal;
   /**
    * Recognises the app's own listen address and port in listen mode. Undefined if peers cannot bypass the fence to
@@ -122,8 +122,8 @@ interface RingLimits {
 }
 
 /**
- * The largest known rings have a few thousand members. A merge introduces all members of a foreign ring, which is no
- * larger.
+ * The largest known rings have a few thousand members. If two rings merge, the tables must also hold the members of the
+ * foreign ring, which adds at most a few thousand more.
  */
 const RING_LIMITS: RingLimits = {
   members: 10_000,
@@ -136,8 +136,8 @@ const RING_LIMITS: RingLimits = {
 };
 
 /**
- * How many combinations of name and address to allow for per member of our ring. A restarted member has a new name or
- * address, and the old combination is still remembered for OWN_TUPLE_MS.
+ * The view has capacity for this many combinations of name and address for each member of our ring. A restarted member
+ * has a new name or address, and the view still remembers the old combination for OWN_TUPLE_MS.
  */
 const OWN_TUPLES_PER_MEMBER = 2;
 
@@ -166,8 +166,8 @@ export function createGossipView(options: GossipViewOptions): GossipView {
 }
 
 /**
- * The view's tables have size limits, and evictions are counted. It has no clock: frames carry their time, and queries
- * take the time as an argument.
+ * The view's tables have size limits, and the view counts their evictions. The view has no clock: frames carry their
+ * time, and queries take the time as an argument.
  */
 export class GossipView {
   readonly #options: GossipViewOptions;
@@ -194,11 +194,11 @@ export class GossipView {
   #otherPodSighting: Contact | undefined;
   #declaredLeft: QuarantineScope['declaredLeft'];
   /**
-   * The app's state may contain members or dskit instances that belong to another ring's pods. This is the one that the
-   * fence found most recently.
+   * The most recent member or dskit instance that the fence found in the app's state although it belongs to another
+   * ring's pod.
    */
   lastMet: { readonly name: string; readonly address: string; readonly atMs: number } | undefined;
-  /** The members in our own gossip that may belong, or are proven to belong, to another cluster. */
+  /** The suspected and proven foreign members that appear in our own ring's gossip. */
   readonly foreignMembers: ForeignMembers;
   /** Detects that the app advertises a port that bypasses the fence. Undefined if no bypass is possible. */
   readonly advertisedPort: AdvertisedPort | undefined;
@@ -410,8 +410,8 @@ export class GossipView {
   }
 
   /**
-   * Takes the dskit instances that the app knows, and records any that belong to another ring's pod. Quarantine can
-   * mark an instance as LEFT only if the fence knows the instance.
+   * `instances` are the dskit hash ring instances that the app knows. This method records those that belong to another
+   * ring's pod, because quarantine can mark an instance as LEFT only if the fence knows the instance.
    */
   appInstances(instances: readonly KeyedInstance[], atMs: number): void {
     const pods = this.#otherPods();

@@ -90,8 +90,8 @@ export class WrongAddresses {
     if (!names.every(hasOwnAddress)) return;
     for (const member of names.flatMap((name) => this.#members.get(name) ?? [])) {
       const { name, address } = member;
-      // A push/pull that lists only our app's address may also come from the app itself, when it joins itself directly
-      // or through a load balancer. That is not a wrong address.
+      // Our app may join itself, directly or through a load balancer. Its push/pull then lists only its own address,
+      // which is not a sign of a wrong address.
       const isFromHere = peer.address === address || this.#isLocal(peer.address, member.port);
       if (isFromHere || name === this.appName() || !isAliveOrSuspect(member)) continue;
       const senders = new Set([peer.address, ...(this.#atOwnAddress.get(name)?.sendsFrom ?? [])]);

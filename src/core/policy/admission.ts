@@ -31,11 +31,14 @@ export interface AdmissionRules {
   readonly dns: readonly string[];
   /** Whether name patterns are configured. */
   readonly byName: boolean;
-  /** Addresses that are used only by alive members whose names match no configured name pattern. */
+  /**
+   * Addresses at which no alive member has an allowed name. Each address has at least one alive member, and none of
+   * those members matches a configured name pattern.
+   */
   readonly misnamed: readonly string[];
   /**
-   * Addresses that several members share (NAT, a host network). A foreign label from one of these members does not
-   * count against the others.
+   * Addresses that several members share (NAT, a host network). If one member sends another ring's cluster label from
+   * such an address, the fence does not treat the other members there as foreign.
    */
   readonly shared: readonly string[];
   /** Whether the fence can ping a member by name, to check that its address has not been reassigned. */
@@ -69,8 +72,8 @@ export const NO_ADMISSION_RULES: AdmissionRules = {
 /** Checks addresses against the allowlist. An address may be in any notation, and IPv4-mapped IPv6 counts as IPv4. */
 export interface Admission {
   /**
-   * Identifies this version of the rules within the thread. A caller that caches a result stores this with it, to
-   * notice when the rules have changed.
+   * Identifies this version of the rules within the thread. A caller that caches a result also stores the revision, so
+   * that it can detect when the rules have changed.
    */
   readonly revision: number;
   /** False if no rule is configured. Every peer is then allowed, and callers warn about that. */
@@ -209,8 +212,8 @@ export interface IdentityRules {
   /** The addresses that DNS lists. Undefined if no DNS name is configured, or until all names have been resolved. */
   readonly dns?: readonly string[];
   /**
-   * The name that messages use for the source of the `dns` addresses, such as "the ring's pods". Undefined if
-   * `admit.dns` is the only source.
+   * Tells users where the addresses in `dns` come from, for example "the ring's pods". Undefined if they all come from
+   * the `admit.dns` setting.
    */
   readonly listedBy?: string;
 }
@@ -275,8 +278,8 @@ export function matchesName(pattern: string, name: string): boolean {
 }
 
 /**
- * How long DNS may keep listing a member's address after the member has gone. If the address is still on the allowlist
- * after the member has been silent for this long, the entry is for whoever has the address now.
+ * How long DNS may keep listing a member's address after the member has gone. If a member has been silent for this long
+ * and its address is still on the allowlist, the allowlist entry must refer to the address's current owner.
  */
 export const DNS_AGE_MS = 60_000;
 
@@ -284,15 +287,18 @@ interface OwnerFacts {
   /** Whether gossip has a member of ours at the address, in any state. */
   readonly isKnown: boolean;
   /**
-   * Whether the member at the address responded to a ping for its name. Also true if a fence of our ring reported that
-   * it guards the address.
+   * Whether the member at the address responded to a ping that was addressed to it by name. Also true if a fence of our
+   * ring reported that its own app has this address.
    */
   readonly answered: boolean;
   /** Whether our cluster label has arrived from the address since the member at that address stopped responding. */
   readonly showedLabel: boolean;
   /** How long the member has been silent. */
   readonly silentMs: number;
-  /** Whether the address is on the allowlist now, ignoring the grace period. */
+  /**
+   * Whether the address is on the allowlist now. An address that has disappeared from DNS does not count, although it
+   * stays on the allowlist for a grace period.
+   */
   readonly isNamed: boolean;
 }
 

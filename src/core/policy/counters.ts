@@ -19,7 +19,7 @@ import { REASON_INDEX, REJECT_REASONS, type RejectReason } from './reason.ts';
 import { STAGE_INDEX, STAGES, type Stage } from './stage.ts';
 
 /**
- * The reasons why errors or overload can cause a frame to be dropped. `socket_overflow` may include frames that the
+ * The reasons for a frame being dropped because of an error or overload. `socket_overflow` may include frames that the
  * fence would have allowed. `kernel_filter` counts only frames that the fence would have rejected anyway.
  */
 export const DROP_REASONS = [
@@ -90,14 +90,14 @@ export interface Counters {
    * called `counted` for the frame.
    */
   wouldReject(where: TrafficClass, wouldReject: Decision['wouldReject']): void;
-  /** Counts bytes of a passing frame, as received. */
+  /** Counts bytes of an allowed frame. `count` is their size as received, before the fence changes the frame. */
   bytes(where: TrafficClass, count: number): void;
   /** Counts a frame that a limit rejected before the policy could decide on the frame. */
   limited(where: TrafficClass, labelState: LabelState, reason: RejectReason): void;
   /** Counts a stream that the fence first counted as allowed, but then rejected because it exceeded a limit. */
   cut(where: TrafficClass, reason: RejectReason): void;
   dropped(reason: DropReason, count?: number): void;
-  /** Counts a passing datagram that exceeds the path's MTU once its label is added. */
+  /** Counts an allowed datagram that exceeds the path MTU once its cluster label is added. */
   oversize(): void;
   /**
    * Records how long `count` frames took from arrival to being forwarded. For a stream, the time starts when its header
@@ -112,8 +112,8 @@ export interface Counters {
    */
   resealed(direction: Direction, kind: Kind): void;
   /**
-   * Counts what quarantine removed from gossip: foreign members' alive entries (`stripped`), and their messages about
-   * our members (`dropped`).
+   * Counts what quarantine removed from gossip. `stripped` counts foreign members' alive entries and hash ring
+   * instances. `dropped` counts everything else, such as their messages about our members.
    */
   quarantined(stripped: number, dropped: number): void;
   /** Counts connections that the kernel forwarded directly (the kernel path). No other counter includes them. */
@@ -227,8 +227,8 @@ type RejectedRow = TrafficClass & { readonly reason: RejectReason };
 type WouldRejectRow = RejectedRow & { readonly stage: Stage };
 
 /**
- * A family of counters. `rows` has the labels of each counter and is the same in every reading. `values` is in the same
- * order.
+ * The counters of one metric. `rows` holds the metric labels of each counter, and never changes. `values[i]` is the
+ * value of the counter with the labels `rows[i]`.
  */
 export interface Counts<Row> {
   readonly rows: readonly Row[];
@@ -251,7 +251,7 @@ export interface CounterReading {
     readonly rejected: Counts<RejectedRow>;
     readonly wouldReject: Counts<WouldRejectRow>;
   };
-  /** The remaining lists, starting with `bytes`, are short. They therefore include the counters that are zero. */
+  /** This list and the lists below it are short, so they also include the counters that are zero. */
   readonly bytes: Counted<TrafficClass>;
   readonly wouldStrand: Counted<{ readonly stage: Stage }>;
   readonly dropped: Counted<{ readonly reason: DropReason }>;

@@ -59,8 +59,8 @@ export interface PeerView {
   /** The peer's address recently sent a foreign label. Never set if several members share the address. */
   readonly foreign: boolean;
   /**
-   * The member that gossip lists at the address no longer responds there, so the other fields may describe a previous
-   * owner.
+   * The address may have been reassigned: gossip lists a member there, but that member no longer responds there. The
+   * other fields may therefore describe the address's previous owner.
    */
   readonly newOwner?: boolean;
 }
@@ -183,9 +183,9 @@ export function createSnapshot(settings: PolicySettings): Snapshot {
 function tableOf(settings: PolicySettings): readonly Decision[] {
   const table = new Array<Decision>(EXPLOITS.length * DIRECTIONS.length * FRAME_STATES.length * PEER_VIEWS.length);
   const shared = new Map<string, Decision>();
-  // The decision for a frame with an exploit depends only on the exploit and on the decision for the same frame without
-  // it. This map caches the decisions for all exploits, keyed by the decision without an exploit. The cache shortens
-  // startup, which waits for this table.
+  // Startup waits for this table, so this cache avoids repeated work. Suppose that two harmless frames get the same
+  // decision. If both contained the same exploit, they would again get the same decision. So the key is the decision
+  // for a harmless frame, and the value holds the decision for each exploit.
   const byExploit = new Map<Decision, readonly Decision[]>();
   for (const direction of DIRECTIONS) {
     for (const state of FRAME_STATES) {

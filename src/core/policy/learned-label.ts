@@ -18,8 +18,9 @@ export interface LearnedLabel {
    */
   readonly wire: LabelMode;
   /**
-   * Whether the app also accepts other cluster labels. The app may start verifying labels at any time, and the fence
-   * would not notice. So the fence still delivers frames with the app's own label.
+   * Whether the app also accepts other cluster labels. Even if it does, the fence puts the app's own label on the
+   * frames that it delivers to the app. The reason is that the app may start verifying labels at any time, and the
+   * fence would not notice.
    */
   readonly takesAny?: boolean;
 }
@@ -48,15 +49,14 @@ interface WrittenModes {
 }
 
 /**
- * Returns the LearnedLabel for an app that was found to use `label`. `before` is what this fence had learned
- * previously.
+ * Returns the LearnedLabel for an app that uses `label`. `before` is what this fence had learned previously.
  *
- * The `wire` field sets whether the fence labels the frames that it sends to peers at `accept`. The other stages ignore
- * the field, and send either the app's frames unchanged or the ring's label.
+ * At `accept`, the `wire` field decides whether the fence labels the frames that it sends to peers. At the other stages
+ * the fence ignores `wire`: it either forwards the app's frames unchanged or sends the ring's label.
  *
- * Changing `wire` at `accept` could cut off members that have no fence. So the fence keeps the previous value until the
- * ring adopts the app's label. A new pod's fence has no previous value. Users must therefore configure `wire` while a
- * ring at `accept` has members without a fence.
+ * Changing `wire` at `accept` could cut off members that have no fence. So the fence keeps the value from `before`
+ * until the ring adopts the app's label. The fence of a new pod has no earlier value to keep. So if a ring at `accept`
+ * has members without a fence, users must configure `wire` explicitly.
  */
 export function learnedAt(stage: Stage, label: Uint8Array, before: LearnedLabel | undefined): LearnedLabel {
   return { label, wire: stage === 'accept' && before !== undefined ? before.wire : modeOf(label) };

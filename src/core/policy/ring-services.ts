@@ -18,8 +18,8 @@ export interface PodEndpoint {
 }
 
 /**
- * One ClusterIP and TCP port of a Service. The Service leads to the gossip port of one ring's pods. The object can be
- * copied with structured clone.
+ * One ClusterIP and TCP port of a Service that forwards to the gossip port of one ring's pods. A RingService can be
+ * copied with `structuredClone`.
  */
 export interface RingService {
   /** The namespace and name, such as "default/tempo-gossip". */

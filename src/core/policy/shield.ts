@@ -1,10 +1,10 @@
 /**
- * The shield finds exploits: frames that are known to crash or exhaust at least one release of memberlist. Input that
- * memberlist cannot parse and merely logs is allowed.
+ * The shield finds exploits: frames that are known to crash or exhaust at least one release of memberlist. If
+ * memberlist cannot parse an input and merely logs it, the shield allows that input.
  *
- * It reads the plaintext payload after the label. exploitInPacket scans a whole packet, and createStreamShield scans a
- * stream as it arrives. The responses on streams that the app dialled are scanned too. A stream is buffered only until
- * the header and member rows of a push/pull have been read, or the whole of a compressed push/pull.
+ * The shield reads the plaintext payload after the label. exploitInPacket scans a whole packet, and createStreamShield
+ * scans a stream as it arrives. The responses on streams that the app dialled are scanned too. A push/pull is buffered
+ * only until its header and member rows have been read. A compressed push/pull is buffered in full.
  */
 import { ADDRESS_BYTES } from '../protocol/address.ts';
 import { COMPRESS_ALGORITHM } from '../protocol/codec/compression.ts';
@@ -102,13 +102,14 @@ const ADDRESS_IPV4 = Uint8Array.from({ length: ADDRESS_BYTES }, (_, i) => (i ===
 /**
  * Returns the first exploit in the packet between `at` and `end` of `bytes`, or undefined if there is none. Never
  * throws. Do not call it for encrypted packets: their first byte looks like a ping's, and one in a hundred would be
- * taken for an exploit.
+ * mistaken for an exploit.
  *
- * It parses as much of the packet as the most permissive memberlist release does (net.go `handleCommand` and below),
- * and copies only what it has to decompress. Scanning a ping takes 0.15 microseconds, or 0.3 with an alive message.
+ * The function parses as much of the packet as the most permissive memberlist release does, starting from net.go
+ * `handleCommand`. It copies only what it has to decompress. Scanning a ping takes 0.15 microseconds, or 0.3
+ * microseconds if the packet also holds an alive message.
  *
  * `datagram` is true if the packet came over UDP. Over UDP, every release ignores an empty packet, and releases before
- * v0.2.4 misread a compound of 128 or more parts.
+ * v0.2.4 misread a compound message of 128 or more parts.
  */
 export function exploitInPacket(
   bytes: Uint8Array,
@@ -218,7 +219,7 @@ function visitCompress(
   const inner = algorithm === COMPRESS_ALGORITHM.lzw ? decodeLzw(buf, expandedLeft) : decodeSnappy(buf, expandedLeft);
   if (!inner.ok) {
     // A failed decompression can cost as much CPU as a successful one, and a packet may hold thousands of compressed
-    // layers. So each failure halves the number of bytes that the rest of the packet may decompress to.
+    // messages. So each failure halves the packet's remaining budget of decompressed bytes.
     scan.expandedLeft = expandedLeft >>> 1;
     return inner.reason === 'expanded_limit' ? 'shield_bomb' : undefined;
   }
@@ -226,7 +227,10 @@ function visitCompress(
   return visit(inner.value, 0, inner.value.length, depth + 1, scan);
 }
 
-/** A function that checks a field returns this value to end the scan. The exploit that it found is in scan.exploit. */
+/**
+ * The return value with which a field check ends the scan. The check stores the exploit that it found in
+ * `scan.exploit`.
+ */
 const STOP = SCAN.lowest - 1;
 
 function stop(exploit: ShieldReason | undefined, scan: Scan): number {
@@ -388,7 +392,7 @@ export interface StreamShieldState {
  */
 export interface StreamShield {
   push(chunk: Uint8Array): StreamShieldState;
-  /** Signals the end of the input. A truncated message is harmless. */
+  /** Signals the end of the input. A message does not count as an exploit merely because it is truncated. */
   end(): StreamShieldState;
   /**
    * How many bytes memberlist would allocate for the part of the message read so far. This covers a push/pull's member

@@ -30,7 +30,7 @@ export const TAKES = ['none', 'own', 'any'] as const;
 export type Takes = (typeof TAKES)[number];
 
 export interface LabelModes {
-  /** What the app sends. */
+  /** Whether the app sends its frames with or without the cluster label. */
   readonly sends: LabelMode;
   /** Whether the app accepts labelled frames, unlabelled frames or both. */
   readonly takes: Takes;
@@ -58,8 +58,8 @@ export function whyNotObserve(labelModes: LabelModes): string | undefined {
 }
 
 /**
- * Returns whether the frames that a fence sends to its peers carry the label (`own`) or not (`none`), at `accept` or
- * higher.
+ * Returns `own` if a fence at `stage` sends the cluster label to its peers, or `none` if it sends no label. At
+ * `accept`, the fence does the same as the members that have no fence (`wire`).
  */
 export function wireLabelMode(stage: Exclude<Stage, 'observe'>, wire: LabelMode): LabelMode {
   return stage === 'accept' ? wire : 'own';

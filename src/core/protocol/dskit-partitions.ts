@@ -30,13 +30,13 @@ export interface Partition {
 
 export interface PartitionOwner {
   /**
-   * The ID of the owner's instance in a hash ring. If an instance owns several partitions, it appends `/PARTITION` to
-   * its ID.
+   * The ID of the hash ring instance that owns the partition. If the instance owns several partitions, the ID has the
+   * suffix `/PARTITION`.
    */
   readonly id: string;
   readonly partition: number;
   readonly isDeleted: boolean;
-  /** When it was added or deleted, in Unix seconds. Owners have no heartbeat. */
+  /** When this owner was added or deleted, in Unix seconds. Owners have no heartbeat. */
   readonly updatedS: number;
 }
 

@@ -137,8 +137,8 @@ export function createKeyring(keys: readonly Uint8Array[]): Keyring {
 
 /**
  * Decrypts a packet's payload after the label header. It tries every key with the label as associated data, and then
- * every key without it. `otherLabel` is tried last: if a fence replaces labels, the receiver decrypts with that label,
- * so such frames must not pass uninspected. Never throws. The failures are:
+ * every key without it. It tries `otherLabel` last. If a fence replaces labels, the receiver decrypts with
+ * `otherLabel`, so a frame that was encrypted with that label must be inspected too. Never throws. The failures are:
  * - `no_key`: no key decrypts the packet.
  * - `plaintext_empty`, `padding`: someone with a key crafted a packet that crashes the members that decrypt it.
  *   memberlist would index an empty buffer, or slice with a negative length.

@@ -1,5 +1,6 @@
 /**
- * The label header in front of a packet: `244 len8 label[len8] rest`. Streams have the same one, see stream-header.ts.
+ * The cluster label header at the start of a packet: the byte 244, one byte for the label's length, and then the label.
+ * Streams have the same header (stream-header.ts).
  */
 import { LABEL_HEADER_BYTES, LABEL_MAX_BYTES } from './limits.ts';
 import { MESSAGE_TYPE } from './message-type.ts';

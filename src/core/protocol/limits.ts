@@ -33,7 +33,10 @@ export const DECOMPRESSED_MAX_BYTES = 40 * 1024 * 1024;
 /** memberlist net.go `MetaMaxSize`: a node's metadata. */
 export const NODE_META_MAX_BYTES = 512;
 
-/** The maximum nesting of maps and arrays in a skipped msgpack value. memberlist's own messages have one level. */
+/**
+ * The maximum nesting depth of maps and arrays in a msgpack value that the decoder skips over. memberlist's own
+ * messages have one level.
+ */
 export const MSGPACK_DEPTH_MAX = 16;
 
 /**
@@ -58,7 +61,10 @@ export const PACKET_DEPTH_MAX = 8;
  */
 export const PACKET_MESSAGES_MAX = 16_384;
 
-/** The maximum total decompressed size of all compress layers in one packet. It equals dskit's largest packet. */
+/**
+ * The maximum total size of all compressed messages in one packet, after decompression. It equals the size of dskit's
+ * largest packet.
+ */
 export const PACKET_EXPANDED_MAX_BYTES = 10 * 1024 * 1024;
 
 /**

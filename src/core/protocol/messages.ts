@@ -50,8 +50,9 @@ const SCHEMA_OF_BYTE: readonly (Schema | undefined)[] = Array.from({ length: 256
 });
 
 /**
- * Decodes one message: `type(1) msgpack`, or `8 bytes` for a user message. Fails with `type_unexpected` for a push/pull
- * (see decodePushPull) and for wrapping layers (see packet.ts). Never throws.
+ * Decodes one message, which is a type byte followed by a msgpack struct. In a user message (type 8), raw bytes follow
+ * instead. Fails with `type_unexpected` for a push/pull (see decodePushPull), and for a message that wraps other
+ * messages (see packet.ts). Never throws.
  */
 export function decodeMessage(bytes: Uint8Array): Parsed<Message> {
   const first = bytes[0];
@@ -221,9 +222,9 @@ export function encodeFencePing({ seqNo, node }: FencePing): Uint8Array {
 }
 
 /**
- * Whether the plaintext message from `at` to `end` is a ping that a fence sent on its own behalf. Only FENCE_MARK is
- * checked. Forging the mark gains nothing, because its only effect is that the receiving fence learns nothing about the
- * sender. Never throws.
+ * Whether the plaintext message from `at` to `end` is a ping that came from a fence, not from an app. Such a ping
+ * contains FENCE_MARK, and only that mark is checked. An attacker gains nothing by forging the mark: the receiving
+ * fence merely learns nothing about the sender from that ping. Never throws.
  */
 export function isFencePing(bytes: Uint8Array, at = 0, end = bytes.length): boolean {
   if (end - at < FENCE_MARK_AT + FENCE_MARK.length || bytes[at] !== MESSAGE_TYPE.ping) return false;

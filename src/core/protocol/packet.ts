@@ -18,7 +18,7 @@ import { decodeMessage, type Message } from './messages.ts';
 import { type CodecFailure, failed, type Parsed } from './reason.ts';
 
 interface PacketContent {
-  /** In the order of the packet. */
+  /** The messages, in the order in which they appear in the packet. */
   readonly messages: readonly Message[];
   /**
    * One failure for each unreadable part. As in memberlist, the other parts are still decoded. Offsets are relative to

@@ -124,8 +124,9 @@ function decodeLabel(
 }
 
 /**
- * Whether a native stream would look like dskit or TLS after the fence strips its label. The app would then read a
- * second label or a packet that the fence never checked. memberlist itself refuses streams of these types.
+ * Whether a native stream would look like a dskit or TLS connection after the fence strips its label. If so, the app
+ * would go on to read data that the fence never checked: either a second label or a packet. memberlist itself refuses
+ * streams with these message types.
  */
 function startsOtherTransport(messageType: number | undefined): boolean {
   return messageType === DSKIT_PACKET || messageType === DSKIT_STREAM || messageType === TLS_HANDSHAKE;
@@ -143,7 +144,10 @@ function done(
   return { done: true, header };
 }
 
-/** The values of the metric label `transport`. `unknown`: no transport starts with that byte. */
+/**
+ * The values of the metric label `transport`. `unknown` means that the connection's first byte matches no allowed
+ * transport.
+ */
 export const TRANSPORTS = ['native', 'dskit', 'alertmanager', 'tls', 'unknown'] as const;
 export type Transport = (typeof TRANSPORTS)[number];
 

@@ -139,9 +139,9 @@ export function createStreamReader(visitor: StreamVisitor, bounds: StreamBounds 
       if (inner !== undefined) return { state: 'failed', failure: inner };
       return message.done ? DONE : message.verified ? BODY : READING;
     }
-    // The decompressed message may have a failure that stops the reader (see FINAL), and the compressed data may also
-    // be corrupt further on. In that case, report the message's failure. Otherwise the result would depend on whether
-    // both faults arrive in the same chunk.
+    // A stream can have two faults: an error in the decompressed message that stops the reader (see FINAL), and corrupt
+    // compressed data further on. In that case, report the error in the message. Otherwise the result would depend on
+    // whether both faults arrive in the same chunk.
     const final = inner !== undefined && FINAL.has(inner.reason) ? inner : undefined;
     const failure = final ?? compress.failure ?? (compress.done ? inner : undefined);
     if (failure !== undefined) return { state: 'failed', failure };

@@ -19,8 +19,8 @@ const PORT_WORDS =
   'must be a port from 1 to 65535, or the name of a container port, which may contain the wildcards * and ?';
 
 /**
- * The default template for a ring's name. Some Grafana charts set a cluster label, and this template produces the same
- * value.
+ * The default template for a ring's name. It produces a name that equals the cluster label that some Grafana charts
+ * set.
  */
 export const DEFAULT_CLUSTER = '{app.kubernetes.io/instance}.{namespace}';
 

@@ -1,19 +1,22 @@
 /**
- * The schedule for looking up an unknown peer. The peer's frames wait up to `limits.strangerWait` for the result. If
- * that setting is shorter than its default, each look-up step starts earlier. However, peers and servers get as long as
- * usual to respond, for two reasons. A late response is still useful for later frames, and a slow member must not be
- * mistaken for a missing one.
+ * The schedule on which a fence checks whether an unknown peer belongs to its ring. The peer's frames wait up to
+ * `limits.strangerWait` for the result of this look-up. If that setting is shorter than its default, each step starts
+ * earlier. The timeouts for responses from peers and servers do not shrink, for two reasons. A late response is still
+ * useful for later frames, and a slow member must not be mistaken for a missing one.
  */
 
 /**
- * The default of `limits.strangerWait`. If the setting is longer than this, the look-up steps keep their default
- * schedule.
+ * The default of `limits.strangerWait`, which is how long an unknown peer's frames wait while the fence looks the peer
+ * up. A longer setting does not change the times in LookupTimes.
  */
 export const STRANGER_WAIT_MS = 2_000;
 
-/** All times are in milliseconds. */
+/** When the steps of looking up an unknown peer start, and how long they wait. All times are in milliseconds. */
 export interface LookupTimes {
-  /** When to retry an unanswered DNS query, measured from the first query. This tolerates two lost queries. */
+  /**
+   * When to retry an unanswered DNS query, measured from the first query. There are two retries, so a look-up still
+   * succeeds if two queries are lost.
+   */
   readonly dnsRetriesMs: readonly number[];
   /** If one of the ring's pods has no address yet, a look-up waits up to this long for the pod to get one. */
   readonly podAddressMs: number;

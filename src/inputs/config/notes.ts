@@ -72,7 +72,7 @@ function noteAnywhere(fence: FenceFile, stage: string, note: Say): void {
   }
 }
 
-/** The prefix length of the largest private network, fc00::/7. */
+/** A CIDR with a shorter prefix causes a warning. The largest private network, fc00::/7, has this prefix length. */
 const PREFIX_MIN_BITS = 7;
 
 /**

@@ -1,6 +1,6 @@
 /**
- * Reloads the configuration while the fences run. An invalid configuration changes nothing. If a valid one must wait
- * until its stage is safe, only its allowlist applies in the meantime.
+ * Reloads the configuration while the fences run. An invalid configuration changes nothing. A valid one may set a stage
+ * that the fences cannot safely enter yet. Until they can, only the new allowlist applies.
  */
 import { type Clock, wallTime } from '../../base/process/clock.ts';
 import type { Config } from './resolve.ts';
@@ -60,7 +60,7 @@ export interface Reload {
    * that is still being applied.
    */
   take(text: string): Promise<void>;
-  /** Whether `text` is the latest text passed to `take`, whatever the outcome. */
+  /** Whether `text` is the latest text passed to `take`, even if that text was rejected or is still pending. */
   has(text: string): boolean;
   /** Reports that the file cannot be read. */
   unreadable(why: string): void;

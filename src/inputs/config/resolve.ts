@@ -61,8 +61,8 @@ export interface FenceConfig {
    */
   readonly installation?: string | undefined;
   /**
-   * Whether this sidecar may adopt the cluster label that the ring's apps use. It may if the ring has no explicit name
-   * (modes/run/sidecar-labels.ts).
+   * Whether this sidecar may adopt the cluster label that the ring's apps use. This is allowed if the ring has no
+   * explicit name (modes/run/sidecar-labels.ts).
    */
   readonly takesAppLabel?: boolean | undefined;
   /**
@@ -155,7 +155,7 @@ export interface FenceConfig {
   readonly drainGraceMs: number;
   readonly adoption: {
     readonly dnsRefreshMs: number;
-    /** How long a frame waits while its peer is looked up. */
+    /** How long the fence buffers a frame while it tries to identify an unknown peer. */
     readonly strangerWaitMs: number;
     readonly strangerWaitBytes: number;
     readonly probeIntervalMs: number;

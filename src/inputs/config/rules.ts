@@ -153,8 +153,8 @@ function checkAgainstEarlier(fence: FenceFile, earlier: readonly FenceFile[], i:
 }
 
 /**
- * Returns the problems that prevent a transparent fence from sharing a network namespace, a process and a rule table
- * with `others`. The paths are relative to the fence.
+ * Returns the problems that prevent a transparent fence from sharing a network namespace, a process and an nftables
+ * table with `others`. Each problem's `path` is relative to the fence's section of the configuration.
  */
 export function findNamespaceProblems({ transparent: own }: FenceFile, others: readonly FenceFile[]): Problem[] {
   const taken = others.flatMap(({ name, transparent }) => (transparent ? [{ ...transparent, fence: name }] : []));

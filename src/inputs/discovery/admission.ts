@@ -33,7 +33,7 @@ const GOSSIP_INTERVAL_MS = 1_000;
 /** Pod changes within this interval are batched, because the cost of each update grows with the size of the ring. */
 const PODS_GAP_MS = 50;
 
-/** The value of IdentityRules.listedBy for each combination of sources. */
+/** The name that messages use for the origin of the allowed addresses, for each combination of sources. */
 const LISTED_BY = {
   dns: {},
   pods: { listedBy: "the ring's pods" },
@@ -167,8 +167,9 @@ export class FenceAdmission {
   }
 
   /**
-   * Queries the sources for a peer, at most once per second. Resolves once a source lists the peer and the rules allow
-   * it, or once all sources have been queried. Resolves immediately if a query cannot help. Never rejects.
+   * Refreshes the sources (DNS or the pod list) to find out whether they now list the peer. The sources are queried at
+   * most once per second. Resolves once a source lists the peer and the rules allow it, or once all sources have been
+   * queried. Resolves immediately if a query cannot change the verdict. Never rejects.
    */
   async ask({ address }: UnclearPeer): Promise<void> {
     this.readGossip();
@@ -247,7 +248,7 @@ export class FenceAdmission {
     return this.#resolver.answered();
   }
 
-  /** Returns when `answered` first became true, or undefined if it never did. */
+  /** Returns the time at which every source had first responded, or undefined if that has not happened yet. */
   answeredMs(): number | undefined {
     return this.#answeredMs;
   }
@@ -354,8 +355,8 @@ export class FenceAdmission {
 }
 
 function byCidrAlone({ cidrs }: AdmissionConfig): Admission {
-  // An empty list of CIDRs would normally allow everyone. Setting `byListing`, without listing any address, prevents
-  // that.
+  // An allowlist with no rules allows everyone, and `cidrs` may be empty. So set `byListing`, which adds a DNS rule.
+  // That rule lists no addresses, so it matches no peer.
   return createAdmission({ ...NO_ADMISSION_RULES, cidrs, byListing: true });
 }
 

@@ -15,8 +15,8 @@ import { parseDnsName } from '../config/units.ts';
 import type { SourceAnswer } from './resolver.ts';
 
 /**
- * The maximum number of targets of an SRV name. Each target costs two queries. Even a 64 KiB DNS message cannot hold
- * this many targets.
+ * The maximum number of targets of an SRV name. Each target costs two queries. With host names of typical length, even
+ * a 64 KiB DNS message cannot hold this many targets.
  */
 const TARGETS_MAX = 2_000;
 /** How many targets are resolved concurrently. */
@@ -88,9 +88,9 @@ export function createDnsLookup({ servers, resolvConf = readResolvConf, clock }:
 }
 
 /**
- * Returns the result of the first candidate that resolves. The candidates are the name with and without each search
- * domain. If a candidate resolved last time, the candidates after it are tried only if it now returns NXDOMAIN. They
- * are not tried if it fails or has no records.
+ * Returns the result of the first candidate that resolves. The candidates are the DNS name itself, and that name with
+ * each search domain appended. The search normally stops at the candidate that resolved last time, even if its query
+ * now fails or returns no records. Only NXDOMAIN makes the search continue past that candidate.
  */
 async function firstAnswer(
   candidates: readonly string[],
@@ -102,8 +102,8 @@ async function firstAnswer(
     const isKnown = candidate === before?.candidate;
     return { candidate, hosts, isKnown, outcome: lookUp(candidate, isKnown ? before.hosts : new Map(), hosts) };
   };
-  // Every name in `candidates`, up to and including the one that resolved last time, must be queried in any case. Query
-  // those names concurrently, so that a slow server causes only one delay.
+  // One candidate may have resolved last time. That candidate and all those before it need a query in any case. Send
+  // those queries concurrently, so that a slow server delays the look-up only once.
   const early = candidates.slice(0, candidates.indexOf(before?.candidate ?? '') + 1).map(begin);
   // If the name that resolved last time resolves again, stop waiting for the names that come before it in `candidates`.
   const overtaken = new Promise<Outcome<never>>((resolve) => {

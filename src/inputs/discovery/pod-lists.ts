@@ -60,8 +60,8 @@ interface RingPods {
   /** The addresses of the pods that have more than one address, grouped by pod. */
   readonly hosts: readonly (readonly string[])[];
   /**
-   * The addresses of siblings (pods of the same release without the member label). These addresses are allowed, but a
-   * member does not have to run at them.
+   * The addresses of siblings (pods of the same release without the member label). These addresses are on the
+   * allowlist, but it is normal for them to have no member.
    */
   readonly optional?: readonly string[];
   /** When to stop waiting for pods that have no address yet. */

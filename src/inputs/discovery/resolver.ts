@@ -287,8 +287,8 @@ export class SourceResolver {
   #endRound(round: Round): void {
     this.#isUnderWay = false;
     this.#round = undefined;
-    // No addresses expired while the look-ups ran, because an address may move from one source to another. Catch up
-    // now.
+    // An address may move from one source to another, so expiry was paused while the look-ups ran. Drop the expired
+    // addresses now.
     this.#expire();
     this.#planRound(this.#roundStartedMs + (this.#hasNewSources ? ROUND_GAP_MS : this.#options.refreshMs));
     round.end();
@@ -391,7 +391,9 @@ export class SourceResolver {
     this.#publish([], false);
   }
 
-  /** Set `isChanged` to call `onChange` even if the allowed addresses are unchanged. */
+  /**
+   * Recomputes the address lists. If `isChanged` is true, calls `onChange` even if the allowed addresses are unchanged.
+   */
   #publish(newlyListed: readonly string[], isChanged: boolean): void {
     const before = this.#addresses;
     this.#addresses = merged(

@@ -1,6 +1,6 @@
 /**
- * Implements `admit.pods`: watches the pods that a sidecar selects, and lists their addresses as a gateway does for its
- * rings.
+ * Implements the `admit.pods` setting for a sidecar. This module watches the pods that match the setting's selector,
+ * and lists their addresses for the allowlist. A gateway lists the pods of its rings in the same way.
  */
 
 import type { Clock } from '../../base/process/clock.ts';
@@ -19,7 +19,10 @@ export interface SelectedPodsOptions {
   onFault(fault: Fault): void;
 }
 
-/** Starts watching immediately. Never throws: if the selection cannot be watched, its look-ups fail instead. */
+/**
+ * Starts watching the selected pods immediately. Never throws. If the pods cannot be watched, calls to `lookup` on the
+ * returned object fail instead.
+ */
 export function watchSelectedPods(
   selection: PodSelection,
   { clock, onChange, onFault }: SelectedPodsOptions,

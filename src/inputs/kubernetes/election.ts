@@ -25,7 +25,10 @@ const RENEWED_WITHIN_MS = 10_000;
 const POLL_INTERVAL_MS = 1_000;
 /** The backoff after the API server rejects a write with 403. */
 const FORBIDDEN_PAUSE_MS = 30_000;
-/** The annotation through which the holder reports its problem to the other processes. */
+/**
+ * If the Lease's holder cannot do the leader's work, it writes the reason to this annotation for the other processes to
+ * read.
+ */
 const PROBLEM_ANNOTATION = 'ringfence.dev/problem';
 
 interface Lease {
@@ -88,8 +91,8 @@ export class Election {
   }
 
   /**
-   * Returns the leader, or the reason why there is none. During a handover, the Lease may go unchanged for a while.
-   * That counts as having no leader only after twice the Lease's duration.
+   * Returns the leader, or the reason why there is none. During a handover, the Lease may go unchanged for a while. So
+   * an unchanged Lease counts as having no leader only after twice its duration.
    */
   leader(): { readonly holder: string } | { readonly why: string } {
     const { clock, namespace, name } = this.#options;

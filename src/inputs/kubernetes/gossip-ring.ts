@@ -87,9 +87,11 @@ export function handoversOf({ status }: RingObject): number {
 }
 
 /**
- * Sorts GossipRings with the same name so that the authoritative one comes first. That is the one with the most
- * handovers or, in a tie, the oldest. The presence of a status does not identify it: a superseded GossipRing keeps its
- * status if writes to its namespace are rejected.
+ * Sorts GossipRings with the same name so that the authoritative one comes first. `status.handovers` counts how often
+ * the ring has moved from one GossipRing to another. The highest count wins, and the oldest GossipRing wins a tie.
+ *
+ * It is not enough to check which GossipRing has a status. A superseded GossipRing keeps its status if writes to its
+ * namespace are rejected.
  */
 export function rulingFirst(a: RingObject, b: RingObject): number {
   return handoversOf(b) - handoversOf(a) || (`${a.created} ${a.namespace}` < `${b.created} ${b.namespace}` ? -1 : 1);

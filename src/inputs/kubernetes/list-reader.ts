@@ -21,15 +21,15 @@ export interface ListReader {
    */
   push(chunk: Buffer): number;
   /**
-   * Returns the list without its objects, which have already been passed to `take`. `items` holds a 0 as a placeholder
-   * for each object. Throws a SyntaxError if the list is not valid JSON.
+   * Returns the parsed response, with each object in `items` replaced by 0. The objects themselves have already been
+   * passed to `take`. Throws a SyntaxError if the response is not valid JSON.
    */
   end(): unknown;
 }
 
 export function createListReader(take: (object: unknown) => void): ListReader {
   let frame = '';
-  /** The bytes of the current object so far. */
+  /** The bytes received so far for the object that is being read. */
   let object: Buffer[] = [];
   let depth = 0;
   let isText = false;

@@ -7,11 +7,11 @@ export interface Service {
   readonly uid: string;
   readonly namespace: string;
   readonly name: string;
-  /** The ClusterIPs, one per address family, normalised by formatAddress. */
+  /** The Service's ClusterIPs, one per address family, normalised by `formatAddress`. */
   readonly addresses: readonly string[];
-  /** The labels that its pods have. */
+  /** The labels by which the Service selects its pods. */
   readonly selector: Readonly<Record<string, string>>;
-  /** Its TCP ports. */
+  /** The Service's TCP ports. */
   readonly ports: readonly ServicePort[];
 }
 

@@ -22,8 +22,8 @@ export interface GatewayNode {
   watchSettings(onChange: (settings: GatewayFile) => void): Promise<ConfigWatch>;
   watchNamespaces(listener: NetnsListener): NetworkNamespaces;
   /**
-   * Whether the watched directory of network namespaces contains the gateway's own namespace. If not, the container
-   * runtime keeps network namespaces in another directory.
+   * The gateway watches a directory of network namespaces. Returns whether the gateway's own network namespace is in
+   * that directory. If not, the container runtime keeps network namespaces in another directory.
    */
   hasOwnNamespace(): boolean;
   /** Reads the addresses that the CNI plugin assigned to each pod, in the format of libcni's cache. */

@@ -27,17 +27,17 @@ export interface AppRecord {
   readonly id: string;
   readonly naming: Naming;
   /**
-   * Set if `gateway.selector` matches the app's pods, so that they need no automatic discovery. The gateway then
-   * applies this record only after someone removes the selector.
+   * Set if `gateway.selector` matches the app's pods, so that they need no automatic discovery. If this flag is set,
+   * the app's record takes effect only after someone removes the selector.
    */
   readonly isBySelector?: boolean;
   /** Whether the app's ring is above `observe`. */
   readonly isAdvanced: boolean;
   /**
    * Some of an app's pods may gossip although they lack the Kubernetes label that marks gossip members. These pods are
-   * called siblings. The gateway normally classifies a sibling by how it discovered the app's members. This field is a
-   * copy of that information for when the API server lists no members, for example while the only member is being
-   * replaced. The GossipRings do not store this field.
+   * called siblings. A sibling normally takes its rings from the app's members. But the API server may list no members,
+   * for example while the only member is being replaced. This field remembers the siblings' origin, including their
+   * rings, for that case. The GossipRings do not store this field.
    */
   readonly ofSiblings?: PodOrigin | undefined;
 }
@@ -49,8 +49,8 @@ interface AppMember {
 }
 
 /**
- * A GossipRing's status shows how each app's ring was named. For an app with `isBySelector`, it shows this value
- * instead of `release`.
+ * A GossipRing's status shows how each app's ring was named (NAMINGS). If `gateway.selector` matches the app's pods
+ * directly (`isBySelector`), the status shows 'selector' instead of 'release'.
  */
 export const BY_SELECTOR = 'selector';
 
@@ -101,7 +101,9 @@ export class AppNamings {
     this.#onChange = onChange;
   }
 
-  /** Restores the records that the previous gateway on this node got from `list()` and saved. */
+  /**
+   * Restores the records that the previous gateway on this node saved. `apps` is the result of that gateway's `list()`.
+   */
   restore(apps: readonly AppRecord[]): void {
     this.#local = new Map(apps.map((app) => [app.id, app]));
   }
@@ -158,8 +160,8 @@ export class AppNamings {
         one?.naming === naming ? one : undefined,
       );
       // The name of an app's ring depends on the other apps in its Helm release. The apps of a new release appear one
-      // after another, so gateways that see different apps first could name the ring differently. To avoid that, record
-      // nothing until one of the app's pods has an address.
+      // after another, so two gateways could see different apps and choose different names. To avoid that, create no
+      // record for an app until one of its pods has an address.
       if (local === undefined && members.every(({ pod }) => pod.addresses.length === 0)) continue;
       const here = rings.flatMap((ring) => advanced.get(ring) ?? []);
       const isAdvanced = here.length > 0 ? here.includes(true) : ((shared ?? local)?.isAdvanced ?? false);

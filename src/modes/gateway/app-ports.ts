@@ -110,11 +110,12 @@ export class AppPorts {
 
   /**
    * Returns the plan without the fences that the pod does not need:
-   * - A sibling is a pod that was selected only because it is in the same Helm release as some members. It gets a fence
-   *   only once it listens on the gossip port.
+   * - A sibling is a pod that was selected only because it is in the same Helm release as some members. It normally
+   *   gets a fence only once it listens on the gossip port.
    * - A pod of an app that Ringfence recognises gets its fence immediately. It loses the fence if it becomes ready
    *   without listening. For example, Alertmanager does not listen if it has only one replica.
-   * - An explicitly selected pod keeps its fence. So does any pod of an app that has components that never gossip.
+   * - Some recognised apps have components that never gossip (`hasIdlePods`). The pods of those apps keep their fences.
+   * - An explicitly selected pod keeps its fence.
    *
    * `isAdvanced` is true if the pod's ring is above `observe`.
    */
@@ -145,11 +146,10 @@ export class AppPorts {
 }
 
 /**
- * Whether the fence has seen only HTTP/2 on the gossip port, in which case the pod does not need the fence. Only
- * connections that the app opened count, so that a peer cannot cause the removal of the fence.
- *
- * This applies only at `observe`, where removing a fence is harmless. If the pod turns out to be a member, its ring
- * will not advance to a stage that would cut the pod off.
+ * Whether the gateway may remove the fence because it has seen only HTTP/2 on the gossip port. Only connections that
+ * the app opened count, so that a peer cannot cause the removal. The result is true only at `observe`, where removing a
+ * fence is harmless. Even if the pod turns out to be a member, its ring will not advance to a stage that would cut the
+ * pod off.
  */
 function carriesOnlyHttp2(fence: FenceState): boolean {
   const { machine } = fence.adoption;

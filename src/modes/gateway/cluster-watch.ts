@@ -28,7 +28,7 @@ const NO_ANSWER = 'the API server has not responded yet';
 
 /** A read-only view of the GossipRings. */
 export interface GossipRingView {
-  /** Whether the initial list request is still in progress. */
+  /** Whether the first request to list the GossipRings is still in progress. */
   isListing(): boolean;
   /**
    * Returns each ring's accepted `spec` and cluster labels, keyed by GossipRing name. Undefined while these settings
@@ -41,7 +41,8 @@ export interface GossipRingView {
    */
   ringNames(): readonly string[] | undefined;
   /**
-   * Returns, for each app, the naming scheme that gave its ring a name. The data comes from the GossipRings' statuses.
+   * Returns how each app's ring was named, for example after the app's Helm release (app-namings.ts). The data comes
+   * from the GossipRings' statuses.
    */
   appRecords(): readonly AppRecord[];
 }
@@ -56,8 +57,8 @@ interface ClusterWatchOptions {
   /** The pods' previous addresses. They are cached on disk together with the pods. */
   readonly history: Pick<PodHistory, 'restore' | 'previous'>;
   /**
-   * Records, for each app, the naming scheme that gave its ring a name. The records are cached on disk together with
-   * the pods.
+   * Records how each app's ring was named, for example after the app's Helm release (app-namings.ts). The records are
+   * cached on disk together with the pods.
    */
   readonly appNamings: Pick<AppNamings, 'restore' | 'setFromGossipRings' | 'list' | 'needsDiscoveryWatch'>;
   /**

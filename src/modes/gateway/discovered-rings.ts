@@ -20,9 +20,9 @@ interface SharedSettings {
 
 /**
  * Returns the settings for a ring that the gateway discovered by itself. Such a ring must be able to start at
- * `observe`. That is impossible if `wire`, `app.sends` and `app.takes` together require the fence to add or strip the
- * cluster label. In that case, this function removes those three settings from the gateway's settings, from wildcard
- * entries of `gateway.rings`, and from the annotations.
+ * `observe`, where a fence cannot add or strip the cluster label. The settings `wire`, `app.sends` and `app.takes` may
+ * together require the fence to do so. In that case, this function removes all three. It removes them from the
+ * gateway's settings, from wildcard entries of `gateway.rings`, and from the annotations.
  */
 export function settingsForDiscoveredRing(configured: SharedSettings): SharedSettings {
   const { gateway, entries, annotated } = configured;

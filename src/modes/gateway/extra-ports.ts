@@ -45,9 +45,9 @@ function isFenceable(pod: Pod, port: number, rings: readonly Pick<Membership, 'p
 }
 
 /**
- * Returns the rings that the annotation `extra-ports` adds to the pod's `rings`. An annotation on the namespace applies
- * only to pods that appear to gossip on the port. If a ring's name would be too long for a cluster label, the ring is
- * not created, and its port is still reported as unfenced.
+ * Returns the rings that the annotation `extra-ports` adds to the pod's `rings`. If the annotation is set on the
+ * namespace instead of the pod, a port gets a ring only if the pod appears to gossip on that port. If a ring's name
+ * would be too long for a cluster label, the ring is not created, and its port is still reported as unfenced.
  */
 export function extraRings(
   pod: Pod,

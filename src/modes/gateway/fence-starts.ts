@@ -51,14 +51,15 @@ export function fenceStarts(planned: readonly FenceConfig[], facts: PodStartFact
 }
 
 /**
- * Returns what the replaced fence has learned about the app's cluster label, for the new fence to start with.
+ * Returns what the old fence has learned about the app's cluster label, so that the new fence can start with it.
  *
  * The result includes `wire`, which says whether frames to peers carry a label at `accept`. Members without a fence
- * depend on that behaviour, so a fence normally keeps `wire` even if its app changes label.
+ * depend on that behaviour. So a fence normally keeps `wire`, even if its app's label changes.
  *
- * If the ring's label has changed, this function resets `wire` to match the app. The reset is safe, because a ring
- * adopts its apps' label only if all members have a fence. The reset is also necessary. Fences at `observe` pass frames
- * on unchanged, so our frames must already be labelled or unlabelled as their apps now expect.
+ * If the ring's label has changed, this function resets `wire`, so that frames carry a label only if the app uses one.
+ * The reset is safe, because a ring adopts its apps' label only if all members have a fence. The reset is necessary
+ * because a peer's fence may be at `observe`, where it forwards frames unchanged. Our frames must then already be in
+ * the form that the peer's app expects.
  */
 function inheritedLabel({ app: { learned }, config }: Fence, plan: FenceConfig): LearnedLabel | undefined {
   if (learned === undefined || sameBytes(config.label, plan.label)) return learned;

@@ -33,7 +33,7 @@ import { selectPods } from './selection.ts';
 import { findRingServices } from './services.ts';
 
 export interface GatewayOptions extends PodReconcilerOptions {
-  /** The current settings. Each reload produces a new object, so the results can be compared by identity. */
+  /** Returns the current settings. Each reload produces a new object, so callers can detect a reload with `===`. */
   settings(): GatewayFile;
   /** Whether a leader coordinates stage changes. There is a leader if the Helm chart installed the gateway. */
   readonly isCoordinated?: boolean;
@@ -49,7 +49,10 @@ export interface GatewayOptions extends PodReconcilerOptions {
 
 export interface Gateway {
   pods(): readonly LocalPod[];
-  /** The additional gossip ports that have no fence, although a fenced pod on this node listens on them. */
+  /**
+   * Returns the gossip ports that are left without a fence. A pod on this node listens on each of them, but has a fence
+   * only on another port.
+   */
   unfencedPorts(): readonly UnfencedPort[];
   /** The selected pods of all nodes. */
   members(): readonly PlannedMember[];
@@ -96,9 +99,9 @@ export function createGateway(options: GatewayOptions): Gateway {
   const byApp = new LiveGroups<CachedMember>(appOfMember);
   const byRing = new LiveGroups<CachedMember>(({ rings = [] }) => rings.map(({ cluster }) => cluster));
   /**
-   * An app may join its ring through a ClusterIP. This holds the pods that may receive such a join, grouped by
-   * namespace. It excludes pods that lack the members' Kubernetes label and were selected only because they are in the
-   * same release as a member. Those pods might not listen on the gossip port.
+   * An app may join its ring through a ClusterIP. `joinTargets` holds the pods that may receive such a join, grouped by
+   * namespace. Some pods lack the members' Kubernetes label, and were selected only because they share a Helm release
+   * with a member. Those pods are left out, because they might not listen on the gossip port.
    */
   const joinTargets = new LiveGroups<CachedMember>(({ pod, origin }) => (origin?.siblingOf ? [] : pod.namespace));
   let selected: readonly CachedMember[] = [];
@@ -131,8 +134,8 @@ export function createGateway(options: GatewayOptions): Gateway {
     const specOf = createSpecLookup(snapshot);
     const specsOf = memoize(({ rings = [] }: PodPlan) => JSON.stringify(rings.map(({ cluster }) => specOf(cluster))));
     const specs = { specOf, specsOf, ringLimits: new RingLimits(byRing.all, ringNames) };
-    // `appNamings` records which rings are above `observe`, and `selectPods` depends on that. A ring's stage may have
-    // changed since this function last ran, so update `appNamings` first.
+    // `selectPods` needs to know which rings are at a stage above `observe`, and `appNamings` records that. A ring's
+    // stage may have changed since this function last ran, so update `appNamings` first.
     const before = advanced;
     advanced = advancedRings(all());
     if (!isDeepStrictEqual(before, advanced)) appNamings.update(byApp.all, advanced, options.settings());
@@ -230,7 +233,8 @@ export function createGateway(options: GatewayOptions): Gateway {
     async retire() {
       shared.isStopped = true;
       shared.isRetired = true;
-      // Forget how the rings were named, so that a later installation discovers them from scratch.
+      // Clear the records of how the gateway derived each app's ring name, so that a later installation discovers the
+      // rings from scratch.
       appNamings.update(new Map(), advanced, options.settings());
       cancel();
       log.warn({}, 'the gateway is retiring: it is removing its nftables rules and stopping its fences');
@@ -239,7 +243,7 @@ export function createGateway(options: GatewayOptions): Gateway {
   };
 }
 
-/** The annotations of a namespace that has none. */
+/** The default for a namespace without annotations. */
 const NO_ANNOTATIONS = {};
 
 /** Returns whether each ring is above `observe`, based on the local fences that already know their stage. */

@@ -215,8 +215,8 @@ async function testRules(
   const why = await testFenceRules(fences, families).catch(
     (error: Error) => `the rules cannot be retested now: ${error.message}`,
   );
-  // If another program intercepts the port, the real rules can be installed despite a failed test. They do not touch
-  // that program's traffic, and the gateway reports the interception.
+  // If another program intercepts the gossip port, let the caller install the full nftables rules even though the test
+  // failed. The rules do not affect that program's traffic, and the gateway reports the interception.
   if (why === undefined || portWatch.isTaken()) return;
   await kernel.removeRules(OWNER);
   // The test failed, so the nftables table has just been removed. If a second gateway started during the test, its

@@ -30,15 +30,19 @@ type Scope = Pick<GatewayFile, 'selector' | 'namespaces'>;
 const MEMBER_SELECTORS = [`${MEMBER_LABEL.key}=${MEMBER_LABEL.value}`];
 const WITHOUT_MEMBER_LABEL = `${MEMBER_LABEL.key}!=${MEMBER_LABEL.value}`;
 
-/** Excludes Loki's canary, which has a pod on every node and never gossips. */
+/**
+ * Returns a selector for the pods that have one of these app names but lack the member label. It excludes Loki's
+ * canary, which has a pod on every node and never gossips.
+ */
 const byNames = (names: readonly string[]) =>
   `${APP_NAME_LABEL} in (${names}),${COMPONENT_LABEL}!=canary,${WITHOUT_MEMBER_LABEL}`;
 const byReleases = (releases: readonly string[]) =>
   `${RELEASE_LABEL} in (${releases}),!${APP_NAME_LABEL},${WITHOUT_MEMBER_LABEL}`;
 
 /**
- * The selectors for the pods of the apps in KNOWN_APPS. If an entry has a `name`, its pods are selected by
- * `app.kubernetes.io/name`. That also finds the pods of a member's Helm release that lack the member label.
+ * The selectors for the pods of the apps in KNOWN_APPS. An app that has a `name` in KNOWN_APPS is selected by
+ * `app.kubernetes.io/name`. That selector also finds pods that are in the same Helm release as a member but lack the
+ * member label.
  */
 const KNOWN_APP_SELECTORS = [
   byNames(KNOWN_NAMES),

@@ -86,9 +86,10 @@ export function watchOtherGateways(
     return watch;
   };
   const others = open(`${RELEASE_LABEL},${RELEASE_LABEL}!=${release}`, []);
-  // Watch the gateways of this installation that have another revision of KNOWN_APPS. While an older gateway runs, this
-  // gateway removes the fences of the apps that the older one cannot detect. Any pod can carry a gateway's Kubernetes
-  // labels, so trust only pods in the gateways' own namespace.
+  // Watch the gateways of this installation that have another revision of KNOWN_APPS, the table of apps that a gateway
+  // can detect. An older gateway does not fence the apps that its table lacks. While it runs, this gateway does not
+  // fence those apps either, because members would be cut off. Any pod can carry a gateway's Kubernetes labels, so
+  // trust only pods in the gateways' own namespace.
   const earlier = open(`${RELEASE_LABEL}=${release},${REVISION_LABEL}!=${TABLE_REVISION}`, [namespace]);
   const watches = [others, earlier];
   return {
@@ -115,8 +116,8 @@ export function watchOtherGateways(
 }
 
 /**
- * The watch also lists gateways that have a later revision of KNOWN_APPS. Ignore those gateways, because the newer
- * gateway must adapt to the older one.
+ * Whether a gateway's table of detectable apps (KNOWN_APPS) is older than this gateway's. The watch also lists gateways
+ * with a newer table. They are ignored, because the newer gateway must adapt to the older one.
  */
 function hasEarlierRevision({ labels }: Pod): boolean {
   return Number(labels[REVISION_LABEL] ?? 1) < TABLE_REVISION;

@@ -15,8 +15,9 @@ export interface Placement {
 }
 
 /**
- * Returns the path of a pod's network namespace. The pod keeps the namespace in `current`, with two exceptions: that
- * namespace has disappeared, or the pod has new addresses and another namespace has them.
+ * Returns the path of a pod's network namespace. Normally this is the namespace that the gateway found earlier
+ * (`current`). The result changes if that namespace has disappeared, or if the pod has new addresses that are in a
+ * different namespace.
  */
 export function netnsPathOf(
   { addresses, finished, leaving }: Pod,

@@ -36,8 +36,8 @@ export interface PodOrigin {
    */
   readonly whySkipped?: string;
   /**
-   * Set while an older gateway is running whose KNOWN_APPS table lacks this app. The app then gets no fences on any
-   * node, and `whySkipped` is set too.
+   * Set while another running gateway has an older KNOWN_APPS table that lacks this app. The app then gets no fences on
+   * any node, and `whySkipped` is set too.
    */
   readonly isSuspended?: true;
   /**
@@ -90,7 +90,7 @@ export interface PodPlan {
    * GossipRing's spec.
    */
   readonly written?: readonly (ConfiguredStage | undefined)[];
-  /** Whether an annotation sets the fences' `ownStage`. */
+  /** Whether an annotation sets a stage for this pod's fences alone (`ownStage`), rather than for their whole ring. */
   readonly isStageAnnotated?: boolean;
   /**
    * Set if a GossipRing's spec conflicts with the pod's settings, and describes the conflict. In that case, only the
@@ -190,9 +190,9 @@ export function planPod(
   ];
   const labels = memberships.map(({ cluster }) => specOf(cluster)?.label ?? cluster);
   const fixedSettings = [...fences.map(fixedSettingsOf), JSON.stringify(labels)].join();
-  // Earlier Ringfence releases did not fence pods in a service mesh, and the mesh may prevent other members from
-  // getting a fence. So treat such a pod like the pod of an automatically detected app. Its fence starts at the ring's
-  // current stage, or at `observe` if the ring has no stage yet.
+  // A pod in a service mesh needs care: earlier Ringfence releases did not fence such pods, and the mesh may leave some
+  // of the ring's members without a fence. So treat the pod as if the gateway had discovered its ring automatically.
+  // The pod's fence starts at the ring's current stage, or at `observe` if the ring has no stage yet.
   const startOf = (i: number) => ({ isCoordinated, isDiscovered: isDiscovered[i] || meshOf(pod.mesh) !== undefined });
   const configs = fences.map(
     (fence, i): FenceConfig => ({
@@ -257,9 +257,9 @@ function ownRingsOf(
     if (!hasAppName || 'why' in found || found.some(({ isWritten }) => isWritten)) return found;
     return findMemberships(pod, annotations, { ...gateway, cluster: APP_RING_TEMPLATE, isKnownApp: true });
   }
-  // For an app in KNOWN_APPS, that table gives the ring name and ports. Patterns in `gateway.rings` and the namespace's
-  // annotations are meant for many rings at once. Ignore the ring names that they set, which would put this pod into an
-  // unrelated ring.
+  // For an app in KNOWN_APPS, that table gives the ring name and ports. Ignore any ring name that comes from the
+  // namespace's annotations or from a wildcard entry of `gateway.rings`. Those settings are meant for many rings at
+  // once, and would put this pod into an unrelated ring.
   const rings = gateway.rings.map((entry) => (isPattern(entry) ? { ...entry, cluster: undefined } : entry));
   return findMemberships(pod, parseAnnotations(pod.annotations, {}), { ...app, rings, isKnownApp: true });
 }
@@ -274,8 +274,8 @@ function conflictIn(fences: readonly FenceFile[]): string | undefined {
 
 /**
  * Warns if the ring's name looks like a mistake. `suspectLabel` can use environment variables to suggest the intended
- * name. Pass it none, because the name may come from a pod's annotation rather than from the gateway's own
- * configuration.
+ * name. It gets an empty environment here, because the name may come from a pod's annotation rather than from the
+ * gateway's own configuration.
  */
 function labelWarnings({ cluster }: Membership): string[] {
   const suspicion = suspectLabel(cluster, {}, 'gateway');
@@ -307,8 +307,9 @@ export function hasSidecar({ containers }: Pod): boolean {
 }
 
 /**
- * Returns one fence per ring, in the format of the configuration file. `isDiscovered` specifies, for each ring, whether
- * the rules in discovered-rings.ts apply.
+ * Returns one fence per ring, in the format of the configuration file. `isDiscovered` says, for each ring, whether the
+ * gateway discovered the ring by itself. The settings of such a ring are adjusted so that it can start at `observe`
+ * (discovered-rings.ts).
  */
 function fenceFilesOf(
   pod: Pod,

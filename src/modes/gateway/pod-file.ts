@@ -51,8 +51,8 @@ export interface ClusterSnapshot {
    */
   readonly previous?: readonly PodAddresses[];
   /**
-   * How each app's ring was named (app-namings.ts). This field is set only in the pod file, and earlier Ringfence
-   * releases do not write it.
+   * How each app's ring got its name (app-namings.ts). This field is set only in the copy of the snapshot that is
+   * stored on disk. Earlier Ringfence releases do not write it.
    */
   readonly kept?: readonly AppRecord[];
   /**

@@ -20,21 +20,21 @@ export interface SelectedPod {
 export interface PodHistory {
   readonly directory: PodDirectory;
   /**
-   * Restores the pods' previous addresses from the gateway's cache on disk. The cache holds two lists, and each needs
-   * its own call before the first `update`. First pass the list that `previous` returned, and then pass the list of
-   * pods.
+   * Restores the pods' addresses from the gateway's cache on disk. Call this twice before the first `update`. First
+   * pass the cached result of `previous()`. Then pass the cached pods, with the addresses that were current at the
+   * time.
    */
   restore(pods: readonly PodAddresses[]): void;
   /** Returns the previous addresses of each pod, which are the addresses that the pod lost most recently. */
   previous(): readonly PodAddresses[];
   /**
-   * Updates the directory. `selected` holds only the changes to the selected pods, whereas `slices` holds all
-   * EndpointSlices. A slice counts as unchanged if the previous call passed the same object.
+   * Updates `directory`, the gateway's table of pods. `selected` holds only the changes to the selected pods, whereas
+   * `slices` holds all EndpointSlices. A slice counts as unchanged if the previous call passed the same object.
    */
   update(selected: Changes<SelectedPod>, slices: readonly EndpointSlice[]): void;
 }
 
-/** The maximum number of pods that are remembered after they are no longer listed. */
+/** The maximum number of pods that the gateway remembers after the API server has stopped listing them. */
 export const UNLISTED_MAX = 2_000;
 
 /** Where the gateway learnt about a pod: from the Pod object itself, or from an EndpointSlice that lists it. */

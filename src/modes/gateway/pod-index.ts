@@ -41,7 +41,7 @@ export interface PodIndex {
   readonly history: Pick<PodHistory, 'restore' | 'previous'>;
   /** Whether `update` has been called at least once. */
   hasSynced(): boolean;
-  /** Returns a one-line reason for each ring that may really be several rings. */
+  /** Returns the rings that may really be several rings with the same name. Each value explains why, in one line. */
   doubts(): ReadonlyMap<string, string>;
 }
 
@@ -85,7 +85,8 @@ export function createPodIndex(log: Pick<Log, 'warn'>, clock: Clock): PodIndex {
         name: escapeText(only.pod.name),
         namespace: only.pod.namespace,
         rings: (only.rings ?? []).map(ringIdOf),
-        // A misconfigured pod keeps its existing fence. So do not report that the gateway has skipped this pod.
+        // Report why the gateway skipped the pod, unless the cause is a misconfiguration. A misconfigured pod keeps its
+        // existing fence.
         ...(only.plan?.skipped?.isMisconfigured === false && {
           whySkipped: escapeText(only.plan.skipped.why, REASON_MAX_BYTES),
         }),

@@ -95,9 +95,9 @@ export interface GuardStartContext {
    * Whether the last attempt to fence the pod failed because the kernel lacks something that the nftables rules need.
    */
   readonly wasRefusedByKernel: boolean;
-  /** The address families in which the app is assumed to gossip. */
+  /** The app is assumed to gossip over these address families (IPv4, IPv6 or both). */
   readonly families: readonly Family[];
-  /** For each ring name, the information from which that ring's fence chooses its initial stage. */
+  /** The facts that each fence needs to choose its initial stage, keyed by ring name. */
   readonly starts: ReadonlyMap<string, FenceStart>;
 }
 
@@ -152,7 +152,7 @@ export class PodReconciler {
    * there in the meantime.
    */
   #netnsInUse: string | undefined;
-  /** When to verify once more that the namespace belongs to this pod. */
+  /** When to check again that the fences run in this pod's network namespace, and not in another pod's. */
   #recheckPlacementMs = Number.POSITIVE_INFINITY;
   /** The settings that are currently applied, serialised like `DesiredState.settings`. */
   #settings = '';
@@ -168,7 +168,10 @@ export class PodReconciler {
   #wasGuarded = false;
   #isBusy = false;
   #problem: string | undefined;
-  /** Whether `#problem` has one of the codes in UNFENCEABLE_CODES. */
+  /**
+   * Whether the last attempt failed for a reason in UNFENCEABLE_CODES: the pod has another program's rules, or the
+   * gateway's rules do not work in the pod.
+   */
   #hasForeignRules = false;
   /** What the kernel lacks, if that is the cause of `#problem`. */
   #kernelProblem: string | undefined;
@@ -180,9 +183,9 @@ export class PodReconciler {
   /** Whether the pod got no fences last time because another program intercepted a gossip port. */
   #wasPortIntercepted = false;
   /**
-   * If the pod's nftables rules block gossip, the gateway removes them, and records here which address families the app
-   * was using. It then tests new rules in these families. The fences cannot detect the families themselves, because no
-   * gossip reaches them during the test.
+   * The address families that the app was using when the gateway removed the pod's nftables rules for blocking gossip.
+   * The gateway tests new rules with these families. The fences cannot detect the families themselves, because no
+   * gossip reaches the fences during the test.
    */
   #families: readonly Family[] = [];
   readonly #backoff = new Backoff(2 * TICK_MS, RETRY_MAX_MS);
@@ -287,7 +290,7 @@ export class PodReconciler {
     await (keepsRules ? guard.stop() : guard.removeRulesAndStop()).finally(() => {
       this.#netnsInUse = undefined;
     });
-    // Another pod may be waiting for this namespace.
+    // Another pod may be waiting to open its fences in this network namespace.
     queueMicrotask(this.#node.reconcileAll);
   }
 

@@ -24,8 +24,9 @@ import type { Predecessor } from './predecessors.ts';
 import { qualifiedName } from './survey.ts';
 
 /**
- * The gateway waits this long for all pods to be fenced, counted from the first probe after the pods were listed. As a
- * result, the fences are running when `helm install --wait` returns.
+ * How long the gateway delays readiness while it waits for all pods to be fenced. The time starts at the first
+ * readiness probe after the API server has listed the pods. Because of this wait, the fences are running when `helm
+ * install --wait` returns.
  */
 export const INITIAL_FENCE_WAIT_MS = 15_000;
 
@@ -100,9 +101,9 @@ async function findTakeoverBlockers({
         : [];
     }),
   );
-  // Unusable keys, certificates or `netnsDir` would also affect pods that are scheduled to this node later. So these
-  // problems block readiness if the node has another gateway, which then keeps running. They also block readiness if
-  // some pods need a fence and this gateway has fenced no pod at all.
+  // Unusable keys, certificates or `netnsDir` would also affect pods that are scheduled to this node later. These
+  // problems block readiness in two cases. In the first, the node has another gateway, which keeps running while this
+  // one is not ready. In the second, some pods need a fence and this gateway has fenced no pod at all.
   const doProblemsBlock = others.length > 0 || (!hasFences && unfenced.length > 0);
   return doProblemsBlock ? [...ownProblems, ...losses] : losses;
 }

@@ -17,7 +17,10 @@ export interface RingLabels {
 
 type FenceLabels = Pick<FenceConfig, keyof RingLabels>;
 
-/** Reads the label fields from a status or from the pod file, and omits those that are missing or invalid. */
+/**
+ * Reads the RingLabels fields from a GossipRing's status, or from the gateway's cache on disk (pod-file.ts). Omits any
+ * field that is missing or invalid.
+ */
 export function readRingLabels({
   label,
   secondLabel,

@@ -40,8 +40,8 @@ export function isObserving(fences: readonly Fence[]): boolean {
 
 /**
  * Asks the peers of `fences` for their stages, and returns whether any peer's fence is at `stage` or higher. A local
- * fence whose stage comes from its configuration does not ask its peers. Broken nftables rules may also block the
- * query, so a peer that does not respond counts as having no fence.
+ * fence does not ask its peers if its own stage comes from its configuration. A peer that does not respond counts as
+ * having no fence, because broken nftables rules may have blocked the query.
  */
 export async function hasRingReached(stage: Stage, fences: readonly Fence[]): Promise<boolean> {
   const unconfigured = fences.filter(({ adoption }) => adoption.machine.origin() !== 'config');

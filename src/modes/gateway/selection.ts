@@ -48,7 +48,7 @@ export interface SelectionContext {
   readonly ringNames?: readonly string[] | undefined;
 }
 
-/** The unfinished pods of one app in one Helm release and namespace. */
+/** The pods of one app in one Helm release and namespace. Pods in the Succeeded or Failed phase are excluded. */
 interface App {
   readonly pods: readonly Pod[];
   readonly selected: readonly Pod[];
@@ -91,18 +91,19 @@ export function selectPods<One extends PlannedMember>(
     const record = appNamings?.get(id);
     const selected = all.filter((pod) => isSelected(pod, settings));
     // Automatic discovery adds two kinds of pods to the selected ones: pods that match KNOWN_APPS, and the other pods
-    // of a member's app. A configured selector normally turns discovery off. But discovery stays on for a ring above
-    // `observe`, because its pods could be cut off if they lost their fences. If the selector excludes a pod with
-    // MEMBER_LABEL, assume that the user wants to stop fencing that ring, and turn discovery off even then.
+    // of a member's app. A configured selector normally turns discovery off. But the pods of a ring above `observe`
+    // could be cut off if they lost their fences, so discovery stays on for that ring. The exception is a selector that
+    // excludes a pod with MEMBER_LABEL. Assume that the user then wants to stop fencing the ring, and turn discovery
+    // off.
     const usesDiscovery =
       selector === undefined ||
       (keepsFencesOutsideSelector(record) && all.every((pod) => !hasMemberLabel(pod) || isSelected(pod, settings)));
     const app = { pods: usesDiscovery ? all : selected, selected, record };
     const naming =
       hasOlderGateway && selected.length > 0 ? 'release' : separated.has(id) ? 'app' : namingFor(app, selector, plan);
-    // An older gateway may lack this app in its KNOWN_APPS table. If a pod also has no Helm release label, that gateway
-    // can select the pod but cannot work out its ring's name. Treat such pods as not selected, so that no node fences
-    // their ring.
+    // An older gateway may lack this app in its KNOWN_APPS table. That gateway can still select the app's pods, but it
+    // cannot name their ring if they have no Helm release label. Treat such pods as not selected, so that no node
+    // fences their ring.
     const isLeftOut = isSuspended(app, otherGateways) && selected.every((pod) => releaseAppKeyOf(pod) === undefined);
     if (naming === 'table' && (selected.length === 0 || isLeftOut)) discovered.push(app);
     else planned.push(...planApp(app, naming, ports, plan));
@@ -116,9 +117,9 @@ export function selectPods<One extends PlannedMember>(
   const allowlists = discovered.length > 0 ? extraAllowlistsOf(planned) : [];
   for (const app of discovered) {
     const doubt = app.record?.isAdvanced ? undefined : whyMayBeInOtherRing(app, allowlists);
-    // `doubt` is set if another ring's allowlist (`admit`) may cover this app's pods, because the pods may then be
-    // members of that ring. Such an app is skipped, unless it has already had fences. Without this exception, any team
-    // could remove the fences of someone else's app by configuring an allowlist.
+    // If another ring's allowlist (`admit`) may cover this app's pods, the pods may be members of that ring. `doubt` is
+    // then set, and the gateway skips the app. But an app that has already had fences is not skipped for this reason.
+    // Otherwise any team could remove the fences of someone else's app by configuring an allowlist.
     const whySkipped =
       whySkippedForOtherGateways(app, otherGateways) ?? (doubt === undefined || hasHadFences(app) ? undefined : doubt);
     const planWithDoubt = (pod: Pod, origin: PodOrigin): One =>
@@ -173,9 +174,9 @@ function planApp<One extends PlannedMember>(
   if (members.length === pods.length) return members;
   const memberPods = new Set(matching.length > 0 ? matching.map(([pod]) => pod) : selected);
   const rings = appRingsOf(members);
-  // The app's pods that are not selected directly normally copy their rings from a member. This function handles an app
-  // that has no member. A gateway on a new node has no record of the earlier rings, because a GossipRing stores only
-  // how the ring was named. So use the rings that the pods would be in if they were members.
+  // Pods that are not selected directly normally take their rings from a member of their app. This function handles an
+  // app that has no member. A gateway on a new node does not know which rings the pods were in before, because a
+  // GossipRing stores only how the ring was named. So use the rings that the pods would be in if they were members.
   const presumedOrigin = () => {
     if (naming === 'table') return undefined;
     const listing = pods.filter((pod) => listedPorts(pod, ports).length > 0);
@@ -307,10 +308,10 @@ function mayBeSibling(
 }
 
 /**
- * Returns the PodOrigin for the app's pods that are not selected directly. It lists the rings of the app's members,
- * because those pods may belong to the same rings. A ring that a `cluster` annotation names is listed only if every
- * member has such an annotation. Otherwise one annotated pod, such as a canary, could move the other pods out of their
- * ring. Rings that share a port are left out, because the pods could belong to any of them.
+ * Returns the PodOrigin for the app's pods that are not selected directly. These pods may belong to the same rings as
+ * the app's members, so the result lists those rings. If only some members have a `cluster` annotation, the annotated
+ * members are ignored. Otherwise one annotated pod, such as a canary, could move the other pods out of their ring.
+ * Rings that share a port are left out, because the pods could belong to any of them.
  */
 function siblingOrigin([first]: readonly PlannedMember[], { all, unannotated }: AppRings): PodOrigin | undefined {
   const siblingOf = groups(unannotated.length > 0 ? unannotated : all, ({ port }) => `${port}`)

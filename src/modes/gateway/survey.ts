@@ -21,8 +21,9 @@ export interface RingSurvey {
   /** The members, with unfenced ones first. */
   readonly members: readonly SurveyedMember[];
   /**
-   * The pods that belong to the same Helm release as the members, but lack the Kubernetes label MEMBER_LABEL. Such a
-   * pod is a member if it listens on the gossip port. Only the gateway on the pod's node can check that.
+   * The pods that belong to the same Helm release as the members, but lack the Kubernetes label
+   * `app.kubernetes.io/part-of=memberlist`. Such a pod is a member if it listens on the gossip port. Only the gateway
+   * on the pod's node can check that.
    */
   readonly siblings: readonly SurveyedMember[];
   /** Set if this ring may really be several rings. It gives the reason in one line. */

@@ -13,9 +13,9 @@ import { APP_NAME_LABEL, appNamesOf, hasMemberLabel, KNOWN_APPS, RELEASE_LABEL }
 import { hasSidecar } from './plan.ts';
 
 /**
- * The apps that get separate rings when they share a Helm release. Only the original entries of KNOWN_APPS are
- * included. An app that was added to that list later may already be in its Helm release's ring, because its pods have
- * MEMBER_LABEL. A Ringfence upgrade must not rename that ring.
+ * The apps that get separate rings when they share a Helm release. Apps that were added to KNOWN_APPS after its first
+ * revision are left out. The pods of such an app may have MEMBER_LABEL, so they may already be in the ring of their
+ * Helm release. A Ringfence upgrade must not rename that ring.
  */
 const SEPARATE_APPS = appNamesOf(KNOWN_APPS.filter(({ since }) => since === undefined));
 

@@ -49,8 +49,8 @@ export function createGatewayView({
     cluster,
     doubts: () => new Map([...podIndex.doubts()].map(([cluster, doubt]) => [escapeRingName(cluster), doubt])),
     // Looking up a pod that the gateway has not selected takes a request to the API server. Anyone can make a fence
-    // reject traffic, so do not look up the senders of rejected traffic. They always have `unlisted` set. Look up only
-    // the members that block a stage change.
+    // reject traffic, so do not look up the senders of rejected traffic. For those senders, `about.unlisted` is always
+    // defined. Look up only the members that block a stage change.
     peerText: (about) =>
       podIndex.peerText(about) ?? (about.unlisted === undefined ? unselectedAt?.(about.peer.address) : undefined),
     podAt: podIndex.podAt,

@@ -88,8 +88,8 @@ export class Coordination implements GossipRingView {
   #settings: { readonly digest: string; readonly byName: Readonly<Record<string, unknown>> } | undefined;
   #appRecords: readonly AppRecord[] = [];
   /**
-   * The Lease UID by which `#appRecords` was last filtered. The UID identifies this installation, so the records are
-   * recomputed when it changes.
+   * The Lease's UID at the time when `#appRecords` was last computed. `#appRecords` holds only this installation's
+   * records, and the UID identifies the installation. So the records are recomputed when the UID changes.
    */
   #appRecordsLeaseUid: string | undefined;
   #term: { readonly leader: Leader; readonly gateways: PodWatch; readonly installation: string } | undefined;
@@ -251,10 +251,11 @@ export class Coordination implements GossipRingView {
     this.#statusesWithoutPods = withoutPods;
     const settings = Object.fromEntries(byName);
     const { release } = this.#options.installation;
-    // Each status records how the ring's name was derived for each app. Use those records only if this installation
-    // wrote the status. A previous installation may have had the same Helm release name, so compare the Lease's UID
-    // too. If someone deletes the Lease, the UID changes and no status matches. The rings still keep their names,
-    // because each gateway has its own records.
+    // A GossipRing's status has a record for each app, which says how the ring's name was derived. Use only the records
+    // that this installation wrote. The Helm release name is not enough to identify an installation, because a previous
+    // one may have had the same name. So compare the Lease's UID too. If someone deletes the Lease, its UID changes and
+    // all of these records are ignored. The rings keep their names even then, because each gateway also stores its own
+    // records.
     this.#appRecordsLeaseUid = this.#election.uid();
     const isOurs = (status: RingStatus) =>
       status.release === release &&

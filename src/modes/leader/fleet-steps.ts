@@ -81,9 +81,9 @@ export function ringFleetStep({ before, reported, lowest }: FleetStepFacts): Fle
  * A placeholder for a GossipRing's status that means "there has been no `--fleet` command". The leader writes it when
  * users have changed the stage only at individual gateways.
  *
- * An empty field would be ambiguous, because the leader of an earlier Ringfence release may omit a command from the
- * status. When the next `--fleet` command arrived, the leader could not tell whether it was new or had merely been
- * omitted.
+ * An empty field would be ambiguous, because a leader that runs an earlier Ringfence release may omit a command from
+ * the status. If a gateway later reported a `--fleet` command, the leader could not tell a new command from an old one
+ * that had been omitted.
  */
 export const NO_FLEET_STEP: FleetStep = { kind: 'ended', stage: 'observe', sequence: 0, atMs: 0 };
 
@@ -118,7 +118,7 @@ export function applyFleetStep(
   reportedFields: FleetStepFields | undefined,
 ): void {
   const machines = fences.map(({ adoption }) => adoption.machine);
-  // A fence that has just started is not yet registered with `ring`. So also ask each fence which command it has
+  // `ring` does not yet know about a fence that has just started. So also ask each fence which `--fleet` command it has
   // recorded.
   const own = machines.map((machine) => machine.manualStep()).filter((step) => step?.isFleet);
   const known = lastFleetStep([ring.lastFleetStep(), ...own]);

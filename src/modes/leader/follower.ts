@@ -174,10 +174,9 @@ export class Follower {
   }
 
   /**
-   * Another gateway can ask this gateway for the latest `--fleet` command, by sending a request to the address of a
-   * member on this node. This function handles that request. If a member has reused a gateway's address, the leader may
-   * also reach this handler by mistake. The response has no node name, so the leader cannot mistake it for a node's
-   * report.
+   * Handles a request that was sent to the address of a member on this node. Other gateways send such requests to ask
+   * for the latest `--fleet` command. The leader may also send one by mistake, if the member's address used to belong
+   * to a gateway. The response has no node name, so the leader cannot take it for a node's report.
    */
   readonly handlePodRequest = async (body: string, token: string): Promise<AdminResponse> => {
     const request = parseRequest(body);
@@ -247,8 +246,8 @@ export class Follower {
   }
 
   /**
-   * Stores the lists of each ring's fences that came with the leader's request. A new leader sends no lists in its
-   * first round. So for rings that have fences on this node, the existing lists are kept until they expire.
+   * The leader's request includes a list of fences for each ring. This method stores those lists. A new leader sends no
+   * lists in its first round. So if a ring has fences on this node, its existing list is kept until it expires.
    */
   #storeRosters(sent: ReportRequest['rosters']): void {
     const confirmedMs = this.#options.clock.now();
@@ -303,8 +302,8 @@ function stepBackFacts(ring: Ring, report: RingReport): Pick<ReportedRing, 'unfe
     unfenced.flatMap(({ hasLastingProof, name = '' }) => (hasLastingProof ? escapeText(name) : [])),
   );
   // Whether the ring's stage can be lowered without harming this member. The member must be a pod of the ring. If it
-  // has a running fence, the leader must control that fence. A fence that is down, so that its admin port refuses
-  // connections, is no obstacle. The member's gossip then goes through the kernel fallback (nftables rules), which
+  // has a running fence, the leader must control that fence. If the fence's admin port refuses connections, the fence
+  // is down, which is no obstacle. The member's gossip then goes through the kernel fallback (nftables rules), which
   // works with every stage.
   const isCompatible = ({ address, listed, fence }: Evidence) =>
     listed &&

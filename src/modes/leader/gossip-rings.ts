@@ -29,11 +29,12 @@ const SPEC_ERROR_MAX_BYTES = 500;
 /** A ring, as derived from the list of pods. */
 export interface ListedRing {
   readonly ring: string;
-  /** The ring's pods, excluding those in `siblings`. */
+  /** The ring's pods, excluding the possible members in `siblings`. */
   readonly pods: readonly PlannedMember[];
   /**
-   * The siblings (pods of the same release without the member label). A sibling is a member if it listens on the gossip
-   * port. Only the gateway on the sibling's node can check that.
+   * The possible members. These pods belong to the same Helm release as the members, but lack the Kubernetes label
+   * `app.kubernetes.io/part-of=memberlist`. Such a pod is a member if it listens on the gossip port. Only the gateway
+   * on the pod's node can check that.
    */
   readonly siblings: readonly PlannedMember[];
   /** The nodes that should run fences for the ring. */
@@ -107,13 +108,12 @@ export function isRingNamespace(namespaces: readonly string[], namespace: string
 }
 
 /**
- * Several namespaces may each have a GossipRing with the ring's name. Chooses the one that represents the ring. `last`
- * is the previous choice.
+ * Chooses the GossipRing that represents the ring, because several namespaces may each have one with the ring's name.
+ * `last` is the previous choice.
  *
- * If the ring spans several namespaces, all its pods may leave the namespace of the previous GossipRing. The ring still
- * keeps that GossipRing, because the members may depend on its settings. However, changes to its spec are no longer
- * accepted (`acceptSpec`). If someone then sets a spec on a GossipRing in one of `podNamespaces`, the ring switches to
- * that GossipRing.
+ * Suppose that a ring spans namespaces A and B, uses the GossipRing in A, and then loses all its pods in A. The ring
+ * keeps that GossipRing, because the members may depend on its settings. However, `acceptSpec` no longer accepts
+ * changes to its spec. If someone then sets a spec on the GossipRing in B, the ring switches to that one.
  */
 function chooseGossipRing(
   named: readonly RingObject[],
@@ -137,9 +137,9 @@ function chooseGossipRing(
 }
 
 /**
- * Returns the GossipRings of suspended rings. A gateway of an earlier Ringfence release may not recognise a ring. While
- * such a gateway is running, the ring is suspended: it has no fences on any node. For each pod, the result includes
- * only GossipRings in the pod's own namespace.
+ * Returns the GossipRings of suspended rings. A ring is suspended while any running gateway is from an earlier
+ * Ringfence release that may not recognise the ring. A suspended ring has no fences on any node. For each pod, the
+ * result includes only GossipRings in the pod's own namespace.
  */
 export function suspendedGossipRings(
   pods: readonly PlannedMember[],
@@ -150,15 +150,18 @@ export function suspendedGossipRings(
 }
 
 /**
- * Returns the nodes on which the ring has only siblings (pods of the same release without the member label). A sibling
- * may turn out not to gossip, so such a node might run no fence for the ring.
+ * Returns the nodes on which the ring's only pods are possible members (`ListedRing.siblings`). Those pods may turn out
+ * not to gossip, so such a node might run no fence for the ring.
  */
 export function siblingNodesOf({ siblings, nodes }: ListedRing): readonly string[] {
   const all = new Set(siblings.flatMap(({ pod }) => pod.node ?? []));
   return [...all].filter((node) => !nodes.includes(node)).sort();
 }
 
-/** The number of the ring's pods. A possible member from `siblings` counts once its gateway reports a fence for it. */
+/**
+ * Counts the ring's pods. A pod in `siblings` is only a possible member, so it counts only once its gateway reports a
+ * fence for it.
+ */
 export function countMembers({ pods, siblings }: ListedRing, fences: readonly { readonly name: string }[]): number {
   // A fence is named after its pod, with a `:port` suffix if the pod has several fences.
   const fenced = new Set(fences.map(({ name }) => name.split(':')[0]));
@@ -186,10 +189,10 @@ export function selectedAddresses(pods: readonly PlannedMember[]): ReadonlySet<s
  * Returns how the ring's name was derived for each of its apps (gateway/app-namings.ts). The result is stored in the
  * GossipRing's status.
  *
- * An earlier Ringfence release may have put several apps of an umbrella chart into one ring. This function changes how
- * their ring names are derived, so that the apps get separate rings. It waits until all fences are known to be at
- * `observe`, where renaming a ring cuts nobody off. It does not separate a ring whose stage a user has lowered, or a
- * ring that has its own settings. The new rings would inherit neither the lowered stage nor the settings.
+ * An earlier Ringfence release may have put several apps of an umbrella chart into one ring. This function gives each
+ * of those apps its own ring, by changing how the ring's name is derived. It waits until all fences are known to be at
+ * `observe`, where renaming a ring cuts nobody off. The new rings would not inherit the old ring's settings, or a stage
+ * that a user has lowered. So a ring that has either is not separated.
  */
 export function namingsOf(
   { pods, siblings }: ListedRing,
@@ -197,9 +200,9 @@ export function namingsOf(
   nodes: readonly NodeFacts[],
   { stages = [], step, heldAt, settings = {} }: Pick<RingStatus, 'stages' | 'step' | 'heldAt' | 'settings'>,
 ): RingStatus['namings'] {
-  // Some apps are found through Ringfence's built-in list (KNOWN_APPS). Leave such an app out until its ring has had
-  // fences. Until then, the addresses of the app's pods may still show that the app belongs to another ring, and the
-  // gateways then skip the app. If the status recorded the app, the app would get its own ring permanently.
+  // Recording an app in the status gives the app its own ring permanently. So if an app was found through Ringfence's
+  // built-in list (KNOWN_APPS), do not record it until its ring has had fences. Before that, the addresses of its pods
+  // may still show that it belongs to another ring, in which case the gateways skip the app.
   const apps = [...membersByApp([...pods, ...siblings])].filter(
     ([, members]) => stages.length > 0 || namingOf(members) !== 'table',
   );

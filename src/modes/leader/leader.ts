@@ -53,8 +53,8 @@ import { digestOf, type RingStatus, readStatus } from './status.ts';
  */
 const PAUSE_MS = { rest: 5_000, step: 1_000, due: 250 } as const;
 /**
- * The pause between two rounds is at least this long for each node. In a large cluster, that leaves CPU time for the
- * leader's own fences.
+ * The minimum pause between two rounds is this value times the number of nodes. In a large cluster, the longer pause
+ * leaves CPU time for the leader's own fences.
  */
 const PAUSE_PER_NODE_MS = 10;
 /** If only the numbers in a status's messages have changed, the status is written at most this often. */
@@ -340,8 +340,8 @@ export class Leader {
   }
 
   /**
-   * Reconciles a GossipRing that no ring uses. A ring with the same name may exist but use another GossipRing. In that
-   * case, `used` is that ring.
+   * Reconciles `object`, a GossipRing that no ring uses. The parameter `used` is set if a ring with the same name
+   * exists, but uses a different GossipRing.
    */
   async #reconcileUnused(
     object: RingObject,
@@ -364,9 +364,9 @@ export class Leader {
             : 'No selected pod in this namespace belongs to a ring with this name.',
           used === undefined,
         );
-    // An earlier Ringfence release may not recognise this ring. While any gateway runs such a release, the ring is
-    // suspended and its members gossip without fences. So clear the stored stage, which makes the ring start at
-    // `observe` when its fences return.
+    // A gateway of an earlier Ringfence release may not recognise this ring. While such a gateway runs, the ring's
+    // members gossip without fences (`isSuspended`). So clear the stored stage, which makes the ring start at `observe`
+    // when its fences return.
     const status: RingStatus = isSuspended ? { ...idle, stages: undefined, raisedTo: undefined } : idle;
     const sinceMs = Date.parse(
       context.before?.verdict === status.verdict ? (status.conditions[0]?.lastTransitionTime ?? '') : '',

@@ -59,8 +59,8 @@ const rosterFence = z.object({
 export type RosterFence = z.output<typeof rosterFence>;
 
 /**
- * A roster lists a ring's fences, any other fences at the addresses of the ring's members, and the gateways that run
- * the ring's fences.
+ * A roster lists a ring's fences and the gateways that run them. If a fence of another ring runs at the address of one
+ * of this ring's members, the roster lists that fence too.
  */
 const roster = z.object({
   fences: z.array(rosterFence),
@@ -92,9 +92,12 @@ const reportedFence = rosterFence.extend({
   /** Whether the fence has any of the keys that encrypt gossip. */
   hasKeys: z.boolean().optional(),
   auto: z.boolean(),
-  /** The stage configured for this fence alone. Ring-wide stage changes do not move the fence past it. */
+  /**
+   * The stage that is configured for this fence alone. Ring-wide stage changes do not raise the fence above this stage,
+   * and normally do not lower it below this stage (step.ts `needsStep`).
+   */
   ownStage: stage.optional(),
-  /** Whether a manual stage change raised the fence to its current stage. */
+  /** Whether a user's command raised the fence to its current stage. */
   isRaised: z.boolean().optional(),
   /** Whether a manual stage change lowered the fence or turned off its filtering. */
   isHeld: z.boolean(),
@@ -103,8 +106,10 @@ const reportedFence = rosterFence.extend({
   isSafe: z.boolean(),
   /**
    * Set if the next stage looks safe, but the fence's information from its peers is out of date. The fence queries its
-   * peers again once the ring's target stage is higher than the fence's own stage. While this field is set, `isSafe` is
-   * false. Otherwise a leader that runs an earlier Ringfence release, and ignores this field, would advance the ring.
+   * peers again once the ring's target stage is higher than the fence's own stage.
+   *
+   * A leader that runs an earlier Ringfence release ignores this field. To stop such a leader from advancing the ring,
+   * `isSafe` is false while this field is set.
    */
   needsFreshAnswers: z.boolean().optional(),
   /** How long the change to the next stage must remain safe before the leader applies it. */
@@ -117,13 +122,18 @@ const reportedRing = z.object({
   fences: z.array(reportedFence),
   /** The digest of the GossipRing settings that were in effect when this report was built. */
   settings: z.string(),
-  /** The digest of the roster (the leader's list of the ring's fences) that the gateway currently has. */
+  /** The digest of the gateway's current copy of the roster, which is the leader's list of the ring's fences. */
   roster: z.string().optional(),
   verdict: verdictSchema,
-  /** One finding per code, without purely informational notes. Earlier Ringfence releases omit this field. */
+  /**
+   * The ring's findings, except purely informational ones. If several findings have the same code, only one is
+   * included. Earlier Ringfence releases omit this field.
+   */
   findings: z.array(findingSchema).optional(),
   knocks: answerSchema,
-  /** Whether there is a confirmed merge, which the verdict's text mentions. */
+  /**
+   * Whether the ring is confirmed to have merged with another ring. If so, the text in `verdict` mentions the merge.
+   */
   hasAlarms: z.boolean().optional(),
   /** The escaped names of the foreign members that are alive in the ring. */
   foreigners: z.array(z.string()),
@@ -159,7 +169,7 @@ const reportedRing = z.object({
   /**
    * Whether the leader may lower the ring's stage, so that a member without a fence can rejoin. All of these must be
    * true:
-   * - There is no sign of a merge.
+   * - There is no sign that the ring has merged with another ring.
    * - The fences allow only the ring's pods.
    * - The leader controls every running fence that belongs to an alive member.
    */
@@ -178,7 +188,10 @@ const reportedRing = z.object({
       to: stage,
       isUnsafe: z.boolean(),
       against: z.array(z.string()),
-      /** The reasons that block the stage change. Earlier Ringfence releases omit this field. */
+      /**
+       * Details of each problem that `against` lists as blocking the stage change. Earlier Ringfence releases omit this
+       * field.
+       */
       objections: objectionsSchema,
       againstTotal: z.number(),
       /**
@@ -195,8 +208,8 @@ export const reportSchema = z.object({
   node: z.string(),
   rings: z.array(reportedRing),
   /**
-   * The pods that are waiting for their fence or for new settings. `text` is escaped. `isOnlyStage` is set if a pod is
-   * waiting only for the stage in an annotation to take effect.
+   * The pods that are waiting for their fence or for new settings. `text` is escaped. `isOnlyStage` is set if the only
+   * pending change is the pod's stage.
    */
   waiting: z.array(
     z.object({

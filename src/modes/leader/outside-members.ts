@@ -35,8 +35,8 @@ export function findOutsideMembers(
     fences.every(({ adoption }) => !adoption.own.has(address) && adoption.admission.namedBy(address) === undefined);
   const found = new Set(fences.flatMap(memberAddressesOf).filter(isNotAllowlisted));
   // When a pod stops or moves, the gateway remembers its previous address for a while. Do not report that address as a
-  // member that is missing from the allowlist. But if traffic keeps coming from the address, such a member may have
-  // taken it over.
+  // member that is missing from the allowlist. But if traffic keeps coming from the address, a member that is not on
+  // the allowlist may have taken it over. The result is then unknown, unless there are other addresses to report.
   const previousAddresses = (fences[0]?.env.pods?.at(found) ?? []).filter(
     ({ pod, isPrevious }) => isPrevious || pod.listing !== 'placed',
   );

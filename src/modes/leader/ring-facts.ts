@@ -26,8 +26,8 @@ export interface NodeFacts extends FleetStepFields {
    */
   readonly waitingForStage?: readonly string[];
   /**
-   * Set if the node's kernel lacks a feature that the nftables rules for the pods in `waiting` need. The escaped text
-   * names the feature and says how to fix the problem.
+   * Set if the pods in `waiting` cannot get their nftables rules because the node's kernel lacks a feature. The text is
+   * escaped. It names the feature and says how to fix the problem.
    */
   readonly kernelProblem?: string | undefined;
   /** Whether none of the ring's pods on this node listens on the gossip port. */

@@ -172,9 +172,9 @@ export function ringStatusOf(facts: RingFacts): {
 
 function manualStepOf({ nodes, before }: RingFacts): FleetStep | undefined {
   const started = nodes.flatMap(({ report }) => report?.fences ?? []).filter(({ starting }) => !starting);
-  // A `--fleet` command that lowered the stage stops applying once all fences are above the lowered stage. The leader
-  // cannot check this while a node is still starting its fences, because that node's gateway may have stored the
-  // lowered stage for those fences.
+  // A user may have lowered the ring's stage with a `--fleet` command. That command stops applying once all fences are
+  // above the stage that it set. The leader cannot check this while a node is still starting its fences, because the
+  // node's gateway may have stored the lower stage for them.
   const isOpening = ({ report, waiting }: NodeFacts) =>
     waiting.length > 0 && !report?.fences.some(({ starting }) => !starting);
   const isComplete = nodes.every((node) => node.isFresh && !isOpening(node));
@@ -217,19 +217,19 @@ function allowedOnlyByLabel(
 
 /**
  * Returns the names and addresses of the foreign members in a report. Gateways of earlier Ringfence releases do not
- * report `foreignAddresses`. In their reports, an unfenced foreign member appears only as an address that is in
- * `outsiders` but not in `unadmitted`. An allowlisted member that is not one of the ring's pods appears in the same
- * way. So that member also counts as foreign until the gateway is upgraded.
+ * report `foreignAddresses`, which is needed to find unfenced foreign members. For those gateways, this function uses
+ * the members that are on the allowlist but are not pods of the ring (`outsiders` minus `unadmitted`). So a legitimate
+ * member that is not one of the ring's pods also counts as foreign, until the gateway is upgraded.
  */
 function foreignMembersOf({ foreigners, foreignAddresses, outsiders, unadmitted }: ReportedRing): readonly string[] {
   return [...foreigners, ...(foreignAddresses ?? outsiders.filter((address) => !unadmitted?.includes(address)))];
 }
 
 /**
- * Returns a reason to block the next stage change if the change could separate pods that gossip together on purpose.
- * This can happen if the pods belong to two Helm releases, or if some pods may already belong to another ring
- * (`doubt`). A user must decide to separate them, by setting a stage in the spec or by explicitly setting `quarantine:
- * true`.
+ * The next stage change may separate pods that gossip together on purpose. For example, the pods may belong to two Helm
+ * releases, or some may already belong to another ring (RingFacts.doubt). In those cases, this function returns a
+ * message that blocks the change. A user can confirm the separation by setting a stage in the GossipRing's spec, or by
+ * explicitly setting `quarantine: true`.
  */
 function unconfirmedSeparation({ spec, doubt }: RingFacts, reports: readonly ReportedRing[]): readonly string[] {
   const to = stageAbove(highestOf(reports.flatMap(({ fences }) => fences.map(({ stage }) => stage))) ?? 'observe');
@@ -370,8 +370,7 @@ function conditionsOf(
   const reconciling = stalled === undefined ? progress : undefined;
   const hasProblems = isolation.status === 'False' || effects.length > 0 || decision.stages.length === 0;
   // Choose the reason why the ring is not Ready. A cut-off member takes precedence over all other reasons. Any other
-  // isolation verdict is used only if there is no other reason, because the Isolated condition already shows that
-  // verdict.
+  // problem that the Isolated condition reports comes last, because users can already see it in that condition.
   const cutOff = findings[0]?.code === 'cut_off' ? isolation : undefined;
   const unready =
     cutOff ??

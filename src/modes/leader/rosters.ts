@@ -29,7 +29,7 @@ export function rostersOf(answers: ReadonlyMap<string, NodeResult>): ReadonlyMap
   const rosters = new Map<string, DigestedRoster>();
   for (const [ring, nodes] of groupBy(parts, (part) => part.ring)) {
     // Gossip may contain members that are not among the pods selected for this ring. Include their fences too, because
-    // a fence shows which ring its member belongs to.
+    // each fence's entry says which ring its member belongs to.
     const outside = [...new Set(nodes.flatMap(({ outsiders }) => outsiders))].sort();
     const fences = [...nodes.flatMap((node) => node.fences), ...outside.flatMap((one) => byAddress.get(one) ?? [])];
     const roster: Roster = { fences: [...new Set(fences)], gateways: nodes.map(({ gateway }) => gateway) };

@@ -36,8 +36,8 @@ export function decideStepBack({
   const isDue = reports.some(({ fences }) =>
     fences.some((fence) => !fence.starting && isBelow(STEP_BACK_STAGE, fence.stage) && !isPinned(fence)),
   );
-  // The change to the lower stage also counts as unfinished while any gateway is down. Otherwise that gateway's fences
-  // would come back at their previous stage.
+  // While any gateway is down, the ring also counts as still being lowered. Otherwise that gateway's fences would come
+  // back at their previous stage.
   const isUnderWay = wentBack.isUnderWay && (isDue || nodes.some(({ isFresh }) => !isFresh));
   return { members: wentBack.members, ...(isUnderWay && { isUnderWay }) };
 }
@@ -60,8 +60,9 @@ function isPinned(fence: ReportedFence): boolean {
 }
 
 /**
- * Returns the stage below which the leader must not automatically lower this fence. If the pod's stage annotation is
- * `auto`, `ownStage` is `enforce`, but the fence is not pinned to that stage.
+ * Returns the stage below which the leader must not automatically lower this fence. That is normally `ownStage`, the
+ * stage that is configured for this fence alone. The exception is a pod whose stage annotation is `auto`: its
+ * `ownStage` is `enforce`, but the leader may still lower its fence.
  */
 export function pinnedStage({ auto, ownStage }: Pick<ReportedFence, 'auto' | 'ownStage'>): Stage | undefined {
   return auto ? undefined : ownStage;

@@ -26,8 +26,8 @@ export interface StepFacts extends Pick<TargetStageFacts, 'specStage' | 'podStag
   readonly nowMs: number;
   readonly fences: readonly StepFence[];
   /**
-   * The stages of the fences that do not follow the leader. Those fences run in sidecars, or in gateways of an earlier
-   * Ringfence release.
+   * The stages of the fences that the leader does not control. Those fences run in sidecars, or in gateways of an
+   * earlier Ringfence release.
    */
   readonly otherStages: readonly Stage[];
   /**
@@ -42,7 +42,10 @@ export interface StepFacts extends Pick<TargetStageFacts, 'specStage' | 'podStag
   readonly isComplete: boolean;
   readonly before: (Pick<RingStatus, 'step' | 'heldAt'> & TargetStageFacts['before']) | undefined;
   readonly settling: Settling | undefined;
-  /** The stage to which `auto` is lowering the ring (step-back.ts). */
+  /**
+   * Set while the ring is being lowered automatically because a member without a fence is cut off (step-back.ts). The
+   * value is the stage to go down to.
+   */
   readonly stepBackTo?: Stage | undefined;
 }
 
@@ -83,18 +86,17 @@ export function decideStep(facts: StepFacts): StepDecision {
   const behind = (lowestMovableStage === undefined ? fences : movable).filter(
     ({ stage }) => stage === (lowestMovableStage ?? lowest),
   );
-  // Choose the fences whose safety checks decide whether the ring advances. Normally these are the fences that would
-  // advance. A fence is excluded if its app has never opened the gossip port. Sometimes every fence whose app has
-  // opened the port is still `starting`, for example in a ring where only one pod gossips. In that case, use the checks
-  // of those fences.
+  // Choose the fences whose safety checks decide whether the ring advances. Only fences whose apps have opened the
+  // gossip port count. Normally, use those that would advance. But all of the fences that count may still be
+  // `starting`, for example if only one pod gossips. In that case, use the starting fences.
   const evidenceFences = fences.some(isInUse) ? behind.filter(isInUse) : facts.fences.filter(isInUse);
   const isSafe =
     isComplete &&
     behind.length > 0 &&
     facts.fences.some(isInUse) &&
     evidenceFences.every((fence) => fence.isSafe || fence.needsFreshAnswers);
-  // Normally the ring must stay within one stage of the fences on unresponsive nodes. But when `auto` lowers the ring
-  // to reconnect a member, it ignores those fences, because their nodes may never recover.
+  // Normally the ring must stay within one stage of the fences on unresponsive nodes. That limit does not apply when
+  // the ring is lowered automatically to reconnect a member, because those nodes may never recover.
   const unresponsiveStage = facts.stepBackTo === undefined ? facts.unresponsiveStage : undefined;
   const highestOther = highestOf([
     ...facts.otherStages,
@@ -138,8 +140,8 @@ export function decideStep(facts: StepFacts): StepDecision {
 }
 
 /**
- * Whether the fence's app has ever opened the gossip port. If not, the fence has no evidence about a step, and simply
- * follows the others.
+ * Whether the fence's app has ever opened the gossip port. If not, the fence cannot tell whether a stage change is
+ * safe, so it follows the other fences.
  */
 function isInUse({ isUnused }: StepFence): boolean {
   return isUnused !== true;
@@ -161,8 +163,8 @@ function capTarget(target: TargetStage | undefined, limit: Stage | undefined): T
 }
 
 /**
- * Whether the fence has yet to apply this stage change. A fence cannot go below `floor`, its lowest possible stage.
- * This limit affects fences that translate between cluster labels.
+ * Whether the fence has yet to apply this stage change. A fence cannot go below the stage `floor`. That stage is
+ * `accept` for a fence that must add or strip the cluster label between its app and the network.
  */
 export function needsStep(
   { from, to, closesGap }: Step,

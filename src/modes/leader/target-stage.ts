@@ -25,8 +25,8 @@ export interface TargetStage {
   readonly source: string;
   /**
    * The leader raises any fence that is below `atLeast`, and lowers any fence that is above `atMost`. Normally the two
-   * are equal. They differ after a user has changed the stage manually, because the user may have meant to change only
-   * one gateway.
+   * are equal. After a manual stage change they differ, because the user may have meant the change for the fences of
+   * one gateway, not for the whole ring.
    */
   readonly atLeast: Stage;
   readonly atMost: Stage;
@@ -44,9 +44,9 @@ export function targetStageOf(facts: TargetStageFacts): TargetStage | undefined 
   const configured = configuredStage(facts);
   const configuredEnd = configured && finalStageOf(configured.stage);
   // A pod with a stage annotation stays at that stage, and fences that are two stages higher would cut it off. So the
-  // ring may be at most one stage above the lowest annotated stage. A pod's fence can be above its annotated stage for
-  // two reasons. If a user raised the fence manually, use the fence's current stage instead of the annotation. If the
-  // fence merely started at the higher stage, it is lowered together with the ring.
+  // ring may be at most one stage above the lowest annotated stage. If a user has manually raised a pod's fence above
+  // its annotation, the fence's current stage counts instead. If the fence merely started above its annotation, the
+  // annotation still counts, and the leader lowers the fence together with the ring.
   const lowestOwnStage = lowestOf(
     fences.map(({ stage, ownStage, isRaised }) => (isRaised ? ownStage && highestOf([stage, ownStage]) : ownStage)),
   );
@@ -75,14 +75,13 @@ export function finalStageOf(stage: Stage | 'auto'): Stage {
 }
 
 /**
- * Returns the stage that is configured for the ring. Different pods may get different stages, from the chart's values
- * or from annotations. In that case, take the configuration source with the highest precedence, and use the lowest
- * stage that it sets. Pod annotations set the ring's stage only if every pod has one.
+ * Returns the stage that is configured for the ring. The chart's values and the annotations may give different pods
+ * different stages. In that case, only the source with the highest precedence counts, and the result is the lowest
+ * stage from that source. Pod annotations set the ring's stage only if every pod has one.
  */
 function configuredStage({ specStage, podStages, before }: TargetStageFacts): TargetStage['configured'] {
   if (specStage !== undefined) return { stage: specStage, source: 'spec' };
-  // `podStages` omits pods that have no IP address yet. While no pod has an address, keep the stage that was configured
-  // before.
+  // `podStages` omits pods that have no IP address yet. If that leaves it empty, keep the previously configured stage.
   if (podStages.length === 0) return before?.configured;
   const general = podStages.filter((podStage) => podStage?.source !== 'pod annotation');
   const all = (general.length > 0 ? general : podStages).filter((podStage) => podStage !== undefined);
@@ -105,14 +104,14 @@ function raisedStage(
   const configuredEnd = finalStageOf(configured?.stage ?? 'observe');
   const stages = fences.map(({ stage }) => stage);
   const raised = fences.flatMap(({ stage, isRaised }) => (isRaised ? stage : []));
-  // When the configured stage changes, a stage that a user raised manually no longer applies. But a node that has not
-  // received the new configuration yet still reports its fences as manually raised. So treat such a fence as newly
-  // raised only if it is above every stage in the previous status.
+  // A change to the configured stage cancels any manual raise. But until a node receives the new configuration, it
+  // still reports its fences as manually raised. To ignore such outdated reports, count a raise as new only if the
+  // fence is above every stage in the previous status.
   const previousHighest = highestOf(before?.stages ?? []) ?? configuredEnd;
   if (before?.raisedTo === undefined && !raised.some((stage) => isBelow(previousHighest, stage))) return undefined;
-  // A user may have raised some fences manually. Their stage becomes the target of the whole ring if all fences have
-  // reached it, or if a new `--fleet` command asked for it. A fence that missed the command then catches up one stage
-  // at a time, with safety checks.
+  // A user may have manually raised some fences to a higher stage. That stage becomes the whole ring's target in two
+  // cases: all fences have reached the stage, or a new `--fleet` command asked for it. A fence that missed the command
+  // then catches up one stage at a time, with safety checks.
   const fleetStage = newCommand?.kind === 'up' ? newCommand.stage : undefined;
   const commonStage = raised.find((stage) => stage === lowestOf(stages) || stage === fleetStage);
   const raisedTo = lowestOf([highestOf([configuredEnd, before?.raisedTo, commonStage]), heldAt]) as Stage;

@@ -6,7 +6,8 @@ const WHY_MAX_BYTES = 700;
 
 /**
  * Reports Helm values that the gateway has not applied. During a rollout, an old gateway reads the new values before it
- * is replaced. If they only need a restart, the finding says that this is normal, so that nobody rolls them back.
+ * is replaced. If the values are valid but need a restart, the finding says that this is normal, so that nobody rolls
+ * back the change.
  */
 export function unappliedValues({ problem, restartReason }: LastReload): Finding[] {
   if (problem === undefined) return [];

@@ -49,7 +49,10 @@ export async function maintainHostRules(
 }
 
 export interface MaintainRulesOptions {
-  /** The data path of any transparent fence, since they all share one nftables table. */
+  /**
+   * The data path of one fence in transparent mode. It does not matter which one, because all such fences share one
+   * nftables table.
+   */
   readonly path: Pick<DataPath, 'hasHold' | 'notReady'>;
   hasRoutingChanged(): boolean;
   install(): Promise<InterceptResult>;

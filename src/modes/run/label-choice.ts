@@ -36,7 +36,7 @@ export function chooseLabel(own: Voter, { peers, isComplete }: Poll): string {
   return ownVote.length > 0 ? own.label : mostCommonLabel(peers, own.label);
 }
 
-/** Whether the poll proves that the ring uses this label. */
+/** Whether the responses from the ring's other fences prove that the ring uses this cluster label. */
 export function confirmsLabel({ peers, isComplete }: Poll, label: string): boolean {
   return isComplete && peers.length > 0 && peers.every((peer) => peer.label === label);
 }

@@ -102,7 +102,7 @@ export interface ProcessFiles {
   readonly stateFile?: (() => string | undefined) | undefined;
 }
 
-/** The maximum length of a file's error message in the status. */
+/** The status shows at most this many bytes of an error about the configuration file or the state file. */
 const PROBLEM_MAX_BYTES = 500;
 
 function fileProblem(code: 'config_refused' | 'state_not_saved', why: string | undefined): Finding[] {

@@ -120,7 +120,10 @@ class PathCheck {
     this.ready = new DebouncedCondition(onChange);
   }
 
-  /** Starts a check if one is due, or if the previous check failed. */
+  /**
+   * Starts a check if `isDue` is true or the previous check failed. If a check is still running, counts this tick
+   * towards HUNG_AFTER_TICKS instead.
+   */
   tick(isDue: boolean): void {
     if (this.#pending === undefined) {
       if (isDue || this.ready.failures > 0) void this.run();

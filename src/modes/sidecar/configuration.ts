@@ -101,7 +101,10 @@ export function serviceDnsName(service: string, namespace: string = OWN_NAMESPAC
   return `${service}.${namespace}.svc`;
 }
 
-/** Returns the rings that the pod would have if it were in `namespace`. */
+/**
+ * Returns the pod's rings, with `namespace` in place of the pod's namespace. The caller passes either the real
+ * namespace or the variable OWN_NAMESPACE.
+ */
 function planRings(
   target: InjectionTarget,
   options: SidecarOptions,
@@ -181,9 +184,9 @@ function configFileOf(target: InjectionTarget, rings: readonly FencedRing[]): Fi
 
 /**
  * Returns the annotation values for a ring that the `extra-ports` annotation adds. Such an extra ring starts at
- * `observe`. It does not inherit the annotations that describe the pod's main ring. Those set the app's transport,
- * whether its traffic carries a cluster label, and the allowlist's DNS names or selector. The DNS names or selector
- * would list pods that never join the extra ring, and those pods would block its stage changes.
+ * `observe`. It does not inherit these settings, which describe the pod's main ring: the app's transport, whether
+ * traffic carries a cluster label, and the allowlist's DNS names or selector. The DNS names or selector would list pods
+ * that never join the extra ring, and those pods would block the extra ring's stage changes.
  */
 function valuesOfExtraRing({ values }: InjectionTarget): AnnotationValues {
   const { wire, sends, takes, transport, 'admit-dns': names, 'admit-pods': byPods, ...shared } = values;

@@ -16,7 +16,10 @@ export interface Patched extends Omit<SidecarConfiguration, 'text'> {
   readonly pod: unknown;
 }
 
-/** `why` and `warnings` continue a sentence that starts with the pod's name. They may quote text from the pod. */
+/**
+ * The result of `injectPod`. The texts in `why` and `warnings` are printed after the pod's name, as in "POD has opted
+ * out". They may quote text from the pod.
+ */
 export type Injection =
   | Patched
   | { readonly kind: 'already-injected' }

@@ -59,7 +59,10 @@ export function isInjected(pod: unknown): boolean {
   return injectedWith(pod) !== undefined;
 }
 
-/** The options that can be read from the pod's injected sidecar, if it has one. */
+/**
+ * Returns the options with which the pod's sidecar was injected, as far as the pod shows them. Returns undefined if the
+ * pod has no injected sidecar.
+ */
 export function injectedWith(pod: unknown): SidecarOptions | undefined {
   const [native, plain] = [FIELDS.initContainers, FIELDS.containers].map((path) =>
     listOf(valueAt(pod, path)).find((one) => nameOf(one) === FENCE_CONTAINER),

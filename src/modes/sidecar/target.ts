@@ -121,8 +121,8 @@ const RING_SPECIFIC_ANNOTATIONS = ['cluster', 'port', 'app-port', 'config-map', 
 
 /**
  * Returns the pod's entry in the table of known apps. The entry supplies default gossip ports and a default ring name.
- * Some pods get a sidecar even without the table, and their ports and cluster label must not change. For those pods,
- * this returns undefined.
+ * Returns undefined for a pod that would get a sidecar even without the table, because the entry must not change that
+ * pod's ports or cluster label.
  */
 function knownAppFor(pod: Pod, values: AnnotationValues): KnownApp | undefined {
   const isMember =

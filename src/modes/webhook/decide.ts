@@ -67,8 +67,8 @@ export function decide(pod: NewPod, namespace: Namespace, policy: Policy): Decis
 }
 
 /**
- * Warns about a pod that lacks the members' Kubernetes label but may gossip with them. The webhook sees one pod at a
- * time, so it can recognise such a pod only by the name of its app (KNOWN_NAMES).
+ * Warns about a pod that may gossip although it does not count as a member, and so gets no fence. The webhook sees one
+ * pod at a time, so it can recognise such a pod only by the name of its app (KNOWN_NAMES).
  */
 function siblingWarning({ object, summary }: NewPod): Pick<Decision, 'warnings'> {
   const name = summary.labels[APP_NAME_LABEL] ?? '';
@@ -136,8 +136,8 @@ function gatewayConflict(
   injection: Injection,
   gateway: GatewayFile | undefined,
 ): string | undefined {
-  // Check only the pods that the gateway's selector matches. A gateway also fences apps that it recognises by itself
-  // (known-apps.ts). However, such an app may have opted in to sidecars before gateways could recognise it.
+  // Check only the pods that match the gateway's selector. Skip the apps that a gateway recognises automatically
+  // (known-apps.ts), because they may have opted in to sidecars before gateways could recognise them.
   const rings = gateway && isSelectedPod(pod, gateway) ? gatewayRingsOf(pod, namespace, gateway) : undefined;
   if (rings === undefined) return undefined;
   if (parseAnnotations(pod.annotations, namespace.annotations).values.inject === undefined) {
@@ -169,8 +169,9 @@ export function gatewayRingsOf(
 }
 
 /**
- * Warns if the sidecar would take the pod out of its ring. That happens if a gateway has recognised the app by itself,
- * and already fences the ring with a different cluster label from the sidecar's.
+ * Warns if the sidecar would take the pod out of its ring. Gateways may already fence the ring, because they recognise
+ * the app automatically (known-apps.ts). The pod leaves that ring if its sidecar uses a different cluster label from
+ * the gateways.
  */
 function leavesGatewayRingWarning(
   pod: Pod,

@@ -38,8 +38,9 @@ interface Review {
 }
 
 /**
- * `present` means that the pod already has its sidecar. `ignored` means that it did not opt in, or is not a member of a
- * ring.
+ * What the webhook did with a pod. `present` means that the pod already has its sidecar. `ignored` means that the pod
+ * did not opt in, or is not a member of a ring. If the sidecar cannot be injected, the pod is either created without it
+ * (`skipped`) or rejected (`denied`).
  */
 export const OUTCOMES = ['injected', 'present', 'ignored', 'skipped', 'denied'] as const;
 export type Outcome = (typeof OUTCOMES)[number];

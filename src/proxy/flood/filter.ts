@@ -51,11 +51,14 @@ export type UnlabelledFilter =
   | { readonly kind: 'none' }
   /** All unlabelled packets may be dropped, because the stage accepts none. */
   | { readonly kind: 'all' }
-  /** Packets from these addresses (16 bytes each). Addresses beyond BLOCKED_MAX are ignored. */
+  /**
+   * Unlabelled packets may be dropped if they come from one of `sources` (16 bytes each). Addresses beyond BLOCKED_MAX
+   * are ignored.
+   */
   | { readonly kind: 'from'; readonly sources: readonly Uint8Array[] }
   /**
-   * Packets from any source that is in neither `networks` (at most NETWORKS_MAX) nor `addresses` (limited by
-   * `fitsFilter`).
+   * Unlabelled packets may be dropped unless their source is in `networks` or `addresses`. There may be at most
+   * NETWORKS_MAX networks, and the addresses must satisfy `fitsFilter`.
    */
   | { readonly kind: 'outside'; readonly networks: readonly Network[]; readonly addresses: readonly Uint8Array[] };
 
@@ -162,8 +165,8 @@ function addFamilies(program: BpfProgram): void {
 }
 
 /**
- * An address as 32-bit words. The binary search uses `last`, because addresses differ most in their last word. For an
- * IPv6 address, `words` holds the words before the last one.
+ * An address, split into 32-bit words. The filter finds a packet's source address by a binary search on the last word,
+ * because addresses differ most in that word. For an IPv6 address, `words` holds the first three words.
  */
 interface Key {
   readonly last: number;
@@ -185,7 +188,10 @@ function keysOf(sources: readonly Uint8Array[], family: 4 | 6): Key[] {
 /** The offset of the last word of the source address. */
 const LAST_WORD = { 4: IPV4_SOURCE, 6: IPV6_SOURCE + 12 } as const;
 
-/** The verdict for a packet whose address is in the list. All other packets get the opposite verdict. */
+/**
+ * What the filter does with a packet if the search finds its source address. All other packets get the opposite
+ * verdict.
+ */
 type Verdict = 'drop' | 'let in';
 
 function addVerdict(program: BpfProgram, verdict: Verdict): void {

@@ -19,11 +19,10 @@ import { FloodMeter, FloodSources } from './meter.ts';
 /** The interval between rate checks while packets are being rejected. */
 export const TICK_MS = 100;
 /**
- * A burst is a large number of rejections within BURST_MS: they must reach the flood rate, and there must be at least
- * BURST_MIN of them. A burst causes the socket filter to be attached immediately, because a flood would fill the
- * receive buffer before the next regular check. Until V8 has optimised the code, a full buffer delays the ring's own
- * packets by a second. A burst is not always a flood: packets that queued up while the fence was paused can also cause
- * one.
+ * A burst is at least BURST_MIN rejections within BURST_MS, at a rate that counts as a flood. After a burst, the fence
+ * attaches the socket filter immediately, because a flood would fill the receive buffer before the next regular check.
+ * The fence is slow until V8 has optimised its code, and a full buffer then delays the ring's own packets by a second.
+ * A burst is not always a flood: packets that queued up while the fence was paused can also cause one.
  */
 export const BURST_MS = 20;
 export const BURST_MIN = 100;
@@ -337,8 +336,8 @@ export class FloodGuard {
     }
     if (filtered > 0) counters.dropped('kernel_filter', filtered);
     if (dropped > filtered) counters.dropped('socket_overflow', dropped - filtered);
-    // Count all of the sockets' drops towards the flood's rate, not only `filtered`. Overflows of other sockets in the
-    // namespace make `filtered` too low, so the flood could appear to be over.
+    // Count all of the sockets' drops towards the flood's rate. `filtered` is only an estimate of the filter's drops.
+    // It is too low if other sockets in the network namespace overflow, so the flood could appear to be over.
     if (this.#attached) this.#dropped += dropped;
   }
 
@@ -390,11 +389,11 @@ export function droppable(
   if (starting || policy.stage === 'observe' || policy.secondLabel !== undefined) return undefined;
   if (policy.stage === 'enforce') return { kind: 'all' };
   const { cidrs, byListing, dns } = admission;
-  // If the allowlist uses DNS (`byListing`), DNS may add an unknown peer at any moment. The fence normally holds that
-  // peer's packets while it looks the peer up, so the filter may block only the flooding addresses. But a flood from
-  // many addresses exceeds the limit on lookups (pending-frames.ts), and the fence then rejects unknown peers
-  // immediately. In that case the filter may drop everything outside the allowlist. It may also do so if the allowlist
-  // has only CIDRs.
+  // The filter may drop every unlabelled packet from outside the allowlist in two cases. In the first, the allowlist
+  // has only CIDRs. In the second, the allowlist uses DNS (`byListing`) and the flood comes from many addresses
+  // (`isScattered`). Such a flood exceeds the limit on DNS lookups (pending-frames.ts), so the fence rejects unknown
+  // peers immediately anyway. In other floods, the fence holds an unknown peer's packets while it looks the peer up,
+  // because DNS may list that peer at any moment. The filter may then block only the flooding addresses.
   if ((byListing ? isScattered : cidrs.length > 0) && cidrs.length <= NETWORKS_MAX) {
     const networks = cidrs.flatMap(({ address, prefix }) => networkOf(address, prefix) ?? []);
     const addresses = byListing ? dns.flatMap((address) => parseAddress(address) ?? []) : [];

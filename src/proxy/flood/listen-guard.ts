@@ -34,7 +34,8 @@ export interface ListenGuard {
 }
 
 /**
- * Creates the protection against packet floods. It filters nothing and only counts the kernel's drops in two cases:
+ * Creates the protection against packet floods. In the following cases it does not filter packets, but it still counts
+ * the packets that the kernel drops:
  * - `flood` is omitted, or its limit is 0.
  * - The FFI module koffi is missing. This is also reported as a fault.
  */

@@ -47,7 +47,10 @@ export class FloodMeter {
     return this.#perSecond;
   }
 
-  /** Starts a flood without waiting for the next check. `total` is the number of foreign packets so far. */
+  /**
+   * Records that a flood has begun, without waiting for the next call of `sample`. `total` is the number of foreign
+   * packets so far.
+   */
   beginNow(nowMs: number, total: number): void {
     this.#measure(nowMs, total);
     this.#begin(nowMs);
@@ -118,11 +121,11 @@ export const FORGIVEN_MS = 10_000;
  */
 export class FloodSources {
   readonly #counts = new Map<string, number>();
-  /** When each listed address last had a packet rejected. */
+  /** For each address on the block list, when the fence last rejected a packet from it. */
   readonly #listed = new Map<string, number>();
   #windowFromMs = Number.NEGATIVE_INFINITY;
   #changed = false;
-  /** The number of rejections in this window from addresses that are not on the list. */
+  /** The number of packets rejected in the current WINDOW_MS, from addresses that are not on the block list. */
   #unlisted = 0;
   #isScattered = false;
 

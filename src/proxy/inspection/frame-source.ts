@@ -17,7 +17,7 @@ import { LABEL_MAX_BYTES } from '../../core/protocol/limits.ts';
 import { TRANSPORTS } from '../../core/protocol/stream-header.ts';
 
 const HEAD_BYTES = 24;
-/** An IPv6 address has at most 45 characters. */
+/** This is more than enough for an IPv6 address, which has at most 45 characters. */
 const ADDRESS_MAX_CHARACTERS = 64;
 
 /** The maximum size of a serialised FrameSource. */

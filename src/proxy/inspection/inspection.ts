@@ -73,8 +73,8 @@ export function createInspectionWriter(
   const ownStreams = write(queues.ownStreams, INSPECTED_STREAMS_MAX);
   const rejectedStreams = write(queues.rejectedStreams, INSPECTED_REJECTED_MAX);
   /**
-   * Picks the queue for a packet. One that is too long for a datagram arrived over TCP and may be as large as a stream,
-   * so it goes into the larger stream queue.
+   * Picks the queue for a packet. If a packet is too long for a UDP datagram, it must have arrived over TCP. Such a
+   * packet may be as large as a stream, so it goes into the larger stream queue.
    */
   const queueFor = (isRejected: boolean, bytes: number) => {
     if (bytes > UDP_PAYLOAD_MAX_BYTES) return isRejected ? rejectedStreams : ownStreams;
@@ -101,7 +101,7 @@ interface InspectionOptions {
 }
 
 interface Inspection extends Pick<PayloadAccess, 'room' | 'packet' | 'stream'> {
-  /** Returns how many frames have been skipped since startup. */
+  /** Returns how many frames inspection has skipped since startup, for each reason, such as a full queue. */
   skipped(): InspectionSkipped;
   /** Stops the inspection and discards the queued frames. */
   stop(): void;

@@ -81,7 +81,10 @@ const STREAM_INCOMPLETE = 4;
 const RECORD_BYTES = 16;
 const WRAP = 0xffff_ffff;
 const AGE_MAX_MS = 0xffff_ffff;
-/** Longer chunks of a stream are split into several records, because inspecting a record cannot be interrupted. */
+/**
+ * The most bytes of a stream that one record holds. Inspecting a record cannot be interrupted, so a longer chunk is
+ * split into several records.
+ */
 const CHUNK_MAX_BYTES = 16 * 1024;
 /**
  * When the queue is empty and the write position is at least this far into the buffer, the writer returns to the start

@@ -1,19 +1,22 @@
 /**
  * Schedules inspection in runs of a few milliseconds, so that inspection does not delay forwarding in the same thread.
- * One scheduler serves all fences of the process. Inspection may use a share of the thread's time. The share is small
- * under load, and larger while the thread is idle. If inspecting a frame exceeds the share, the next frame waits until
- * enough time has been earned to cover the excess. The queues take turns (deficit round robin), so a flood in one queue
- * does not starve the others.
+ * One scheduler serves all fences of the process.
+ *
+ * Inspection has a time allowance that refills slowly under load, and faster while the thread is idle. If a frame takes
+ * longer to inspect than the allowance permits, the next frame waits until the refill has covered the excess. The
+ * queues take turns (deficit round robin), so a flood in one queue does not starve the others.
  */
 import { monotonicNow, untilMultiple } from '../../base/process/clock.ts';
 
 /** The share of the process's CPU time that inspection may always use. */
 export const BUSY_SHARE = 0.04;
 /**
- * Besides BUSY_SHARE, inspection may use some of the time in which the whole process is idle. It gets IDLE_SHARE of the
- * idle time that exceeds IDLE_FROM of the elapsed time. For example, a process that is 80% idle earns 0.6 * (80% - 50%)
- * = 18%. Idle time below IDLE_FROM is not used, because a thread also looks idle while it waits for a core. On an
- * overloaded machine, such a thread may already be forwarding as fast as it can.
+ * Besides BUSY_SHARE, inspection may use some of the process's idle time. The process must be idle for more than the
+ * fraction IDLE_FROM of the time. Inspection then gets IDLE_SHARE of the excess. For example, if the process is 80%
+ * idle, inspection gets 0.6 * (80% - 50%) = 18% of the elapsed time.
+ *
+ * The threshold exists because a thread also looks idle while it waits for a core. On an overloaded machine, such a
+ * thread may already be forwarding as fast as it can.
  */
 const IDLE_SHARE = 0.6;
 const IDLE_FROM = 0.5;
@@ -106,7 +109,7 @@ export class InspectionScheduler {
   #next = 0;
   /** The time that inspection may use now. Negative if the last run overran. */
   #allowanceMs = 0;
-  /** The host's clocks at the last run. */
+  /** The readings of the SchedulerHost's clocks at the last run. */
   #last = { nowMs: 0, idleMs: 0, cpuMs: 0 };
   /**
    * The ID of the current timer. If a run is rescheduled to an earlier time, the ID changes, and the old timer does
@@ -185,11 +188,12 @@ export class InspectionScheduler {
     const last = this.#last;
     this.#last = this.#clocks();
     const passedMs = this.#last.nowMs - last.nowMs;
-    // Use CPU time, not elapsed time. On an overloaded machine, much of the elapsed time is spent waiting for a core.
-    // Even a small share of the elapsed time would be a large part of the CPU time that the thread really gets.
+    // Base the allowance on CPU time, not on elapsed time. On an overloaded machine, the thread spends much of the
+    // elapsed time waiting for a core. A small share of the elapsed time would then be a large share of the thread's
+    // CPU time.
     const ranMs = Math.min(passedMs, this.#last.cpuMs - last.cpuMs);
-    // While another thread of the process is forwarding, this thread's idle time does not count, because the two
-    // threads may share a core.
+    // This thread may share a core with another thread of the process that is forwarding. So count time as idle only if
+    // the whole process was idle.
     const idleMs = Math.min(this.#last.idleMs - last.idleMs, passedMs - ranMs);
     const earnedMs = ranMs * BUSY_SHARE + Math.max(0, idleMs - passedMs * IDLE_FROM) * IDLE_SHARE;
     this.#allowanceMs = Math.min(RUN_MS, this.#allowanceMs + earnedMs);

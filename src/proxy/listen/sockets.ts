@@ -136,9 +136,9 @@ export class LocalSockets {
   }
 
   /**
-   * Opens a socket for `address`, unless one exists. Callers should also pass the local address of each accepted
-   * connection. That address may be new, or may not be listed on any interface (such as 127.0.0.2). If the socket
-   * cannot be opened, the wildcard socket keeps serving the address.
+   * Opens a socket for `address`, unless one exists. Call this with the local address of each accepted TCP connection,
+   * because `openAll` can miss that address. The address may be new, or may not be listed on any interface (such as
+   * 127.0.0.2). If the socket cannot be opened, the wildcard socket keeps serving the address.
    */
   async open(address: string): Promise<void> {
     const local = socketAddressFor(address, this.#at.address);

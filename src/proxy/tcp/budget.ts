@@ -105,8 +105,8 @@ export class HoldBudget {
       if (this.#hasRoom(claim)) this.#resume(claim);
       else if (next === undefined || (!this.#isWithinShare(next) && this.#isWithinShare(claim))) next = claim;
     }
-    // Give the reserve to `next`. It is the oldest waiting stream whose peer is within its share of the budget, or else
-    // simply the oldest. Check again first: the callbacks that ran in the loop may have released `next`, or taken the
+    // `next` is the oldest waiting stream whose peer is within its share of the budget. If there is none, it is the
+    // oldest waiting stream. Give it the reserve, unless a callback in the loop above has released `next` or taken the
     // reserve.
     if (next?.waiting !== true || this.#reserveUser !== undefined) return;
     this.#reserveUser = next;
@@ -153,7 +153,7 @@ class Claim implements HoldClaim, Listed<Claim> {
   }
 }
 
-/** Returns the size that a chunk is charged in a HoldBudget. */
+/** Returns how many bytes of a HoldBudget a chunk uses, including its overhead. */
 export function weightOf(chunk: Uint8Array): number {
   return chunk.length + CHUNK_OVERHEAD_BYTES;
 }

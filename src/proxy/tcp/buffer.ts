@@ -61,8 +61,8 @@ export abstract class Hold implements Held {
   protected abstract pause(): void;
   protected abstract resume(): void;
   /**
-   * Called when the scan is done, whether or not it found an exploit. By then, the memory that the receiver will
-   * allocate for the message has been reserved in the budget.
+   * Called once the stream has been scanned for exploits, whether or not one was found. If none was found, the budget
+   * has by then reserved the memory that the receiver will allocate for the message.
    */
   protected abstract ready(): void;
   protected abstract refused(reason: HoldRefusal): void;
@@ -151,18 +151,18 @@ export abstract class Hold implements Held {
  */
 export interface HeldRequestHandler {
   /**
-   * Called when the scan of the request is done. The socket is paused at this point. The handler must close `held` when
-   * the stream ends. `ended` is true if the whole request is known to have arrived.
+   * Called once the request has been scanned for exploits. The socket is paused at this point. The handler must close
+   * `held` when the stream ends. `ended` is true if the whole request is known to have arrived.
    */
   requestHeld(held: Held, ended: boolean): void;
   requestRefused(reason: HoldRefusal): void;
-  /** The client closed or reset the connection before the scan was done. */
+  /** The client closed or reset the connection while its request was still being buffered. */
   requestGone(): void;
 }
 
 /**
- * Reads the client's socket until the scan is done. After calling `start`, the caller must forward the socket's events
- * to this object.
+ * Buffers a client's request until the fence has read enough to scan it for exploits. After calling `start`, the caller
+ * must forward the socket's events to this object.
  */
 export class HeldRequest extends Hold implements SocketOwner {
   readonly #socket: StreamSocket;

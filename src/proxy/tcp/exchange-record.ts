@@ -21,7 +21,10 @@ import { PROGRESS, type Progress } from './slots.ts';
 
 const NO_LABEL = new Uint8Array(0);
 
-/** Identifies the counters of an evaluated stream, and holds its label for reports. */
+/**
+ * Describes a stream that has been evaluated. The fields select which counters to increment, and provide the cluster
+ * label for reports.
+ */
 interface Judged extends TrafficClass {
   readonly labelState: LabelState;
   readonly label: Uint8Array;

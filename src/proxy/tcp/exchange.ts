@@ -52,7 +52,7 @@ const ONE_WAY_MAX_BYTES = 4_096;
  */
 const PODS_ASKED_MAX = 3;
 
-/** The data to relay for a stream that passes. */
+/** The data to relay for a stream that the fence has allowed. */
 interface Passing {
   /** The request bytes that were already read, in the form in which they are to be sent. */
   readonly first: readonly Uint8Array[];

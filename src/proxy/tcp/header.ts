@@ -116,9 +116,9 @@ export function hasMessage({ transport, malformed }: StreamHeader): boolean {
  * Whether the stream is a ping, judging by the header and the first bytes after it. An encrypted ping is detected later
  * (StreamScan.isProbe).
  *
- * Pings need special handling, because a ping does not show whether the sender's app uses a cluster label. A labelled
- * ping may come from the sender's fence instead of its app (protocol/messages.ts). memberlist itself pings over TCP
- * only when its UDP pings fail (state.go `probeNode`).
+ * Pings need special handling, because fences send pings too (protocol/messages.ts). A cluster label on a ping
+ * therefore does not prove that the sender's app uses that label. memberlist itself pings over TCP only when its UDP
+ * pings fail (state.go `probeNode`).
  */
 export function isPingStream({ kind, messageType, bodyAt }: StreamHeader, head: Uint8Array): boolean {
   return kind === 'stream' ? messageType === MESSAGE_TYPE.ping : isFencePing(head.subarray(bodyAt));

@@ -165,8 +165,8 @@ function onClose(this: Adapted, hadError: boolean): void {
 }
 
 /**
- * Creates the streams of one fence, with support for TLS and Alertmanager. `health` is shared with all other code that
- * dials the app.
+ * Creates the handler for one fence's TCP connections, with support for TLS and Alertmanager. `health` tracks whether
+ * the app accepts connections, and is shared with all other code that dials the app.
  */
 export function createNodeStreams(
   context: FenceContext,

@@ -1,8 +1,9 @@
 /**
- * Handles the payload of one exchange. The payload is the part after the cluster label. Before the bytes are forwarded,
- * this module chooses the scans that the rules need, and decides how to re-encrypt an encrypted message. After the
- * bytes are forwarded, it passes them to inspection. At `observe` it also runs the exploit scan (the shield), only to
- * count what a later stage would reject.
+ * Handles the payload of one exchange: an accepted TCP connection and the connection that the fence dials for it. The
+ * payload is the part after the cluster label. Before the bytes are forwarded, this module chooses the scans that the
+ * fence's settings require, and decides how to re-encrypt an encrypted message. After the bytes are forwarded, it
+ * passes them to inspection. At `observe` it also runs the exploit scan (the shield), only to count what a later stage
+ * would reject.
  */
 
 import type { FrameSource } from '../../core/gossip/gossip.ts';
@@ -50,7 +51,8 @@ export class StreamPayload {
   #requestSeal: OpenedSeal | undefined;
   /**
    * Whether the response is already being buffered and scanned. If the stage is lowered to `observe` during that scan,
-   * a second scan must not start, because it would use budget that the first scan needs.
+   * a second scan must not start. The budget for buffered bytes is limited, and the second scan would use bytes that
+   * the first scan needs.
    */
   #holdsAnswer = false;
   #requestWatch: Watch | undefined;
@@ -125,9 +127,9 @@ export class StreamPayload {
    * Returns a function that encrypts the fence's error response to a rejected stream, so that the client can read the
    * response. Undefined if the request was not encrypted, or if the fence has no keys.
    *
-   * If the fence decrypted the request, the function encrypts the response in the same way as the request. But the
-   * fence never decrypts a stream that it rejects for its label. The function then uses the ring's current key, and the
-   * AES-GCM associated data that matches the stream's label.
+   * If the fence decrypted the request, the function encrypts the response in the same way as the request. But if the
+   * fence rejects a stream because of its cluster label, it never decrypts the request. In that case the function uses
+   * the ring's current key, and the AES-GCM associated data that matches the stream's label.
    */
   sealerOf(header: StreamHeader, scan: StreamScan | undefined): ((answer: Uint8Array) => Uint8Array) | undefined {
     const { payload, snapshot } = this.#parts.context;
@@ -272,8 +274,8 @@ export class StreamPayload {
   }
 
   /**
-   * Returns the bytes to send in place of a buffered response. A response never has a label header, regardless of how
-   * it is encrypted.
+   * Returns the bytes to send in place of a buffered response. They never start with a label header, because memberlist
+   * responses have none, however they are encrypted.
    */
   #releaseAnswer(scan: StreamScan): readonly Uint8Array[] | undefined {
     const { context } = this.#parts;
@@ -332,8 +334,8 @@ export class StreamPayload {
 }
 
 /**
- * Submits the first bytes of a connection that carries no readable gossip for inspection. Inspection identifies the
- * kind of traffic, and adds that kind to the record of the rejected connection.
+ * Passes a connection's first bytes to inspection. This is for connections that carry no readable gossip. Inspection
+ * identifies the kind of traffic, and adds that kind to the record of the rejected connection.
  */
 export function inspectHead(payload: PayloadAccess, source: FrameSource, head: Uint8Array = NO_BYTES): void {
   const tap = payload.stream(source);

@@ -78,7 +78,10 @@ export interface Relayed {
   readonly downstream: StreamSocket;
   /** The socket that the fence dialled. It may still be connecting. */
   readonly upstream: StreamSocket;
-  /** Whether the request is known to be complete, so that its FIN needs no confirmation (`confirmFin`). */
+  /**
+   * Whether the request is already known to be complete. If so, the relay need not check that the client sent a FIN
+   * rather than a reset (`confirmFin`).
+   */
   readonly requestEnded: boolean;
   /** The flows for the rest of the request, and for the response. */
   readonly request: FlowOf;
@@ -86,7 +89,7 @@ export interface Relayed {
   readonly timers: Timers;
   /** Both sides are reset after this long without data in either direction. */
   readonly idleTimeoutMs: number;
-  /** Called when the kernel has accepted all of the initial bytes. */
+  /** Called when the kernel has accepted all request bytes that were read before the relay started. */
   onFirstWritten(): void;
   /** Called when bytes arrive, before they are forwarded. */
   onRequest(chunk: Uint8Array): void;
@@ -203,8 +206,8 @@ class Relay implements SocketOwner {
   }
 
   /**
-   * If one socket closes before it has received a FIN, reset the other socket. If the close was caused by an error,
-   * `onError` has already done that.
+   * If one socket closes before it has received a FIN, resets the other socket. If an error caused the close, `onError`
+   * has already reset the other socket.
    */
   onClose(socket: StreamSocket, hadError: boolean): void {
     const { downstream, upstream } = this.#relayed;

@@ -45,12 +45,12 @@ export interface ReleaseAs {
 
 export interface Released {
   /**
-   * The bytes to forward in place of the received ones: the same memory if nothing changed, or undefined if nothing may
-   * be forwarded.
+   * The bytes to forward in place of the received bytes. If the scan changed nothing, these are the received buffers,
+   * not copies. Undefined if nothing may be forwarded.
    */
   readonly bytes: readonly Uint8Array[] | undefined;
   readonly resealed: boolean;
-  /** The number of entries that quarantine removed. */
+  /** The number of foreign members' alive entries and hash ring instances that quarantine removed. */
   readonly stripped: number;
   readonly dropped: number;
 }
@@ -66,7 +66,10 @@ export abstract class StreamScan {
   /** Returns the bytes received so far, unmodified. */
   abstract taken(): readonly Uint8Array[];
 
-  /** Returns the bytes to forward, and drops its references to them. Call it once, when the scan is done. */
+  /**
+   * Returns the bytes to forward. The scan keeps no reference to them afterwards. Call this once, when the scan is
+   * done.
+   */
   abstract release(as: ReleaseAs): Released;
 
   /** Signals the end of the stream. */
@@ -116,16 +119,16 @@ export abstract class StreamScan {
   }
 
   /**
-   * Whether the message is a packet whose failure detection probe can be sent at once, without the gossip broadcasts
-   * that the packet also carries (PacketPayload.isUrgent).
+   * Whether the message is a packet with a failure detection probe that should not be delayed. The fence can send the
+   * probe at once by stripping the packet's gossip broadcasts (PacketPayload.isUrgent).
    */
   isUrgent(): boolean {
     return false;
   }
 
   /**
-   * Strips the broadcasts from the bytes to forward (PacketPayload.stripBroadcasts). Returns false for streams, and if
-   * nothing would be left.
+   * Strips the gossip broadcasts from the bytes to forward (PacketPayload.stripBroadcasts). Returns false if the
+   * message is not a dskit packet, or if nothing would be left to forward.
    */
   stripBroadcasts(): boolean {
     return false;
@@ -255,8 +258,8 @@ class PlainScan extends StreamScan {
   #clear: boolean;
   #exploit: ShieldReason | undefined;
   /**
-   * Finds where the message ends. Set only if quarantine is on, because quarantine edits complete messages. It does not
-   * edit user messages, so the scan does not wait for their end.
+   * Finds where the message ends. Set only if quarantine is on, because quarantine edits complete messages. Quarantine
+   * does not edit memberlist's user messages, so the scan does not wait for the end of those.
    */
   #reader: StreamReader | undefined;
   #isUser = false;
@@ -558,7 +561,10 @@ export class PacketScan extends StreamScan {
   }
 }
 
-/** Up to this length, concatenating label and body is cheaper than hashing them in two updates. */
+/**
+ * If the body is at most this long, it is cheaper to concatenate the label and the body than to pass them to the hash
+ * function separately.
+ */
 const JOINED_MAX_BYTES = 16 * 1024;
 
 function md5Of({ md5 }: PacketScanOptions, label: Uint8Array, body: Uint8Array): Uint8Array {

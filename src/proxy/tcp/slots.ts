@@ -99,8 +99,9 @@ export class Slots<C extends { progress(): Progress }> {
   }
 
   /**
-   * Chooses a connection to evict from those that `mayGo` allows. It chooses the connection with the least progress
-   * (PROGRESS). In a tie, it chooses the peer with the lowest priority (`rankOf`), and then the oldest connection.
+   * Chooses a connection to evict from those that `mayGo` allows. It prefers idle connections, then those that the
+   * fence is buffering, then those that it is forwarding (PROGRESS). In a tie, it chooses the peer with the lowest
+   * priority (`rankOf`), and then the oldest connection.
    */
   #leastWorth(mayGo: (holder: Holder, progress: Progress) => boolean): Slot<C> | undefined {
     let found: Slot<C> | undefined;
@@ -121,10 +122,10 @@ export class Slots<C extends { progress(): Progress }> {
 function yields(holder: Holder, progress: Progress, newcomer: Holder): boolean {
   const lead = rankOf(newcomer) - rankOf(holder);
   if (lead > 0 || (lead === 0 && progress !== PROGRESS.passing)) return true;
-  // The new peer does not have a higher priority than the existing peer (`holder`). It may still evict a connection if
-  // the existing peer has more than USUAL_STREAMS connections and the new peer does not. Without this rule, a few
-  // trusted peers could use up all slots and lock out a new member, because a member is unknown until the fence has
-  // read its label. An unknown peer may evict only an idle connection in this way.
+  // At this point, the priority of `newcomer` is not high enough to evict the connection of `holder`. There is one
+  // exception: `holder` has more than USUAL_STREAMS connections, and `newcomer` does not. A new member counts as
+  // unknown until the fence has read its label. So without the exception, a few trusted peers could use up all slots
+  // and lock that member out. An unknown peer may use the exception only to evict an idle connection.
   return holdsMany(holder) && !holdsMany(newcomer) && (progress === PROGRESS.idle || newcomer.trust !== TRUST.unknown);
 }
 

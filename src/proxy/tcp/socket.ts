@@ -79,8 +79,9 @@ export interface StreamSocket extends Resettable {
    */
   writeAndClose?(bytes: Uint8Array, written: (error?: Error | null) => void): void;
   /**
-   * Allows the socket to move further bytes directly to the socket `to`. `onMoved` receives the number of moved bytes.
-   * If `to` does not accept some bytes immediately, `onData` receives those bytes.
+   * From now on, the socket may forward the bytes that it receives straight to the socket `to`, without calling
+   * `onData`. `onMoved` receives the number of forwarded bytes. Any bytes that `to` cannot accept immediately still go
+   * to `onData`.
    */
   moveTo?(to: StreamSocket, onMoved: (bytes: number) => void): void;
   /**

@@ -67,7 +67,8 @@ export function createStreams(
 }
 
 /**
- * Creates the streams of one fence for any kind of socket. `createConnection` creates the handler for each connection.
+ * Creates the manager of one fence's TCP connections, for any kind of socket. `createConnection` creates the handler
+ * for each connection.
  */
 export function createStreamsOf<S extends Resettable>(
   common: Omit<ExchangeParts, 'labelHeader' | 'budgets' | 'peers'>,

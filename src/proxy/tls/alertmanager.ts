@@ -63,9 +63,9 @@ export class AlertmanagerConnection implements Connection {
       clearTimeout(timer);
       onDone();
     };
-    // If the first frame is not complete in time, hand the connection to an Exchange (the handler for streams). The
-    // Exchange counts it as a connection with a missing header. If the client never sent a byte, the Exchange closes
-    // the connection silently instead.
+    // If the first frame is not complete in time, pass the connection to the handler for streams (Exchange). That
+    // handler counts the connection as having no header. If the client never sent a byte, the handler closes the
+    // connection silently instead.
     const timer = setTimeout(() => proceed(this.#exchange), this.#parts.settings.limits.headerTimeoutMs);
     socket.on('data', onData).once('end', onEnd).once('close', onClose);
     socket.resume();

@@ -68,7 +68,7 @@ function strictTls(raw: Socket, make: (ciphertext: Ciphertext) => TLSSocket): TL
   return tls;
 }
 
-/** Calls `act` once the reader has seen the end of the stream and has had a chance to react. */
+/** Calls `act` once `tls` has emitted 'end' and its listeners have had a chance to react. */
 function afterEnd(tls: TLSSocket, act: () => void): void {
   if (tls.readableEnded) act();
   else tls.once('end', () => process.nextTick(act));

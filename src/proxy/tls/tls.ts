@@ -74,7 +74,8 @@ export class TlsConnection implements Connection {
       clearTimeout(this.#timer);
       if (this.#inner === undefined) this.#finish();
     });
-    // A connection that never sends a byte is a probe, and is not counted.
+    // A connection that never sends a byte is only checking that the port is open. Close it without counting a
+    // rejection.
     this.#timer = setTimeout(() => raw.destroy(), this.#parts.settings.limits.headerTimeoutMs);
     raw.once('end', () => {
       if (this.#inner === undefined && raw.bytesRead === 0) raw.destroy();
@@ -150,8 +151,9 @@ export class TlsConnection implements Connection {
   }
 
   /**
-   * Reports a failed TLS handshake between the fence and the app or peer that it dialled. Such a failure means that one
-   * of the two did not accept the other. TCP errors are ignored here, because the `Exchange` class reports them.
+   * Reports that the fence dialled the app or a peer, and the TLS handshake failed. Either the fence did not accept the
+   * server, or the server did not accept the fence. TCP errors are ignored here, because the `Exchange` class reports
+   * them.
    */
   #dialFailed(cause: TlsCause, peer: Endpoint): void {
     if (!isTlsCause(cause)) return;
@@ -175,8 +177,8 @@ export class TlsConnection implements Connection {
   }
 
   /**
-   * Counts a failed TLS handshake. The connection's cluster label is unknown, just as when the fence does not terminate
-   * TLS.
+   * Counts a failed TLS handshake. The fence could not read the connection's cluster label, so the label state is
+   * `opaque`.
    */
   #reject(reason: LimitedReason, peer: Endpoint): void {
     const { direction } = this.#stream;

@@ -66,7 +66,10 @@ function ask(calls: Syscalls, family: number, port: number): readonly Listener[]
   }
 }
 
-/** The kernel has the next part of the response ready whenever `recv` is called, so this never has to wait. */
+/**
+ * Reads the listeners from the kernel's response, or returns undefined on an error. This never has to wait, because the
+ * kernel has the next part of the response ready whenever `recv` is called.
+ */
 function readAnswer(calls: Syscalls, fd: number): readonly Listener[] | undefined {
   const listeners: Listener[] = [];
   for (;;) {

@@ -230,7 +230,10 @@ function bindCalls(koffi: typeof import('koffi')) {
     /** Opens a netlink socket. Throws a SystemError. */
     netlink: (protocol: number): number =>
       must('socket', raw.socket(AF_NETLINK, SOCK_DGRAM | SOCK_NONBLOCK_CLOEXEC, protocol)),
-    /** Opens a socket that sends IP packets on a link, and receives nothing. Throws a SystemError. */
+    /**
+     * Opens an AF_PACKET socket, which sends IP packets directly to a network interface. It receives nothing. Throws a
+     * SystemError.
+     */
     packetSocket: (): number => must('socket', raw.socket(AF_PACKET, SOCK_DGRAM | SOCK_NONBLOCK_CLOEXEC, 0)),
     /**
      * Whether a later process of the same user may bind the same ports while this process still has them open. That
@@ -353,8 +356,8 @@ function bindCalls(koffi: typeof import('koffi')) {
      * permitted.
      */
     raiseCapability(bit: number): boolean {
-      // cap_user_header {version u32, pid i32}; cap_user_data {effective, permitted, inheritable: u32} for each 32
-      // capabilities.
+      // `header` is a cap_user_header {version u32, pid i32}. `data` holds two cap_user_data structs {effective,
+      // permitted, inheritable: u32}, each of which covers 32 capabilities.
       const header = Buffer.alloc(8);
       header.writeUInt32LE(LINUX_CAPABILITY_VERSION_3);
       const data = Buffer.alloc(24);

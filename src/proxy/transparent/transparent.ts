@@ -60,7 +60,10 @@ const DRAIN_CHECK_MS = 200;
  */
 const FLUSH_MS = 1_000;
 
-/** Resolves `transparent.host` to the options for a host. Rejects with a StartError. */
+/**
+ * Returns the options for a fence that runs directly on a host (`transparent.host`). `user` is the user that runs the
+ * app. Rejects with a StartError.
+ */
 export async function hostOptions(user: string | number): Promise<Pick<TransparentOptions, 'appUid' | 'marks'>> {
   return { appUid: await uidOfUser(user), marks: HOST_LAYOUT.marks };
 }
@@ -366,8 +369,8 @@ export function engineEvents(
       const message = `the engine thread died (${why}), so the process is exiting`;
       close();
       context.onFault({ code: 'worker_died', message });
-      // Throw an uncaught exception, so that the process exits and is restarted. The ringfence command then flushes its
-      // log and exits with 1, and any other program that runs this code exits too. Until the restart, the kernel
+      // Throw an uncaught exception, so that the process exits and is restarted. This works in any program that embeds
+      // this code. The `ringfence` command also flushes its log, and exits with code 1. Until the restart, the kernel
       // fallback (the nftables rules for a fence that is down) handles gossip.
       setImmediate(() => {
         throw new Error(message);

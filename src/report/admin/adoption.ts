@@ -231,5 +231,5 @@ function showLeg(leg: ProbeLeg | undefined, clock: Clock) {
   };
 }
 
-/** One fence's entry in the full response. */
+/** One fence's entry in the response of `/api/v1/adoption`, if the request does not set `brief`. */
 export type AdoptionFence = ReturnType<typeof briefOf> & ReturnType<typeof fullOf>;

@@ -5,8 +5,9 @@
 import type { Server, Socket } from 'node:net';
 
 /**
- * A client that uses at most this fraction of the capacity is not evicted ahead of others. The kubelet, for example,
- * sends several probes at once.
+ * When the server is full, it closes a connection of the client that uses the most capacity, but only if that client
+ * uses more than this fraction. This protects clients that open a few connections at once, as the kubelet does for its
+ * probes.
  */
 const FAIR_SHARE = 1 / 32;
 

@@ -1,6 +1,6 @@
 /**
- * Requests and responses as plain objects, so that routes can be tested without a socket. Also the formats that all
- * responses share.
+ * Represents requests and responses as plain objects, so that routes can be tested without a socket. This module also
+ * defines the formats that all responses share.
  */
 import type { Writable } from 'node:stream';
 import { type Clock, wallTime } from '../../base/process/clock.ts';

@@ -136,8 +136,8 @@ async function recheckFences({ fences }: ProcessState, feed: OverviewFeed | unde
 async function retire(view: ProcessState, request: AdminRequest, writeToken: WriteToken): Promise<AdminResponse> {
   const denied = denyWrite(request, writeToken);
   if (denied !== undefined) return denied;
-  // A request's signature covers the body but not the path. Anyone who received a signed request for another path could
-  // replay it here. So the request must carry the write token instead of a signature.
+  // A request's signature covers the body but not the path. So anyone who received a signed request for another path
+  // could replay it to retire this gateway. To prevent that, require the write token itself instead of a signature.
   if (request.headers.authorization?.startsWith('Ringfence '))
     return failure(403, 'retiring a gateway requires the write token, not a signed request');
   if (view.retire === undefined) return failure(404, 'this process is not a gateway');

@@ -18,8 +18,9 @@ import type { ProcessState } from './state.ts';
 /** The size limit of a request body. A stage request is far smaller. */
 export const BODY_MAX_BYTES = 4 * 1024;
 /**
- * The maximum number of large report requests that the server reads concurrently. The server can check a request's
- * signature only after reading the whole request. Without a limit, anyone could fill its memory.
+ * The leader's request for a gateway's report (REPORT_PATH) can be large. The server reads at most this many large
+ * requests at once. It can check a signature only after reading the whole request, so without a limit, anyone could
+ * fill its memory.
  */
 export const QUESTIONS_MAX = 8;
 const questions = new ConnectionLimiter(QUESTIONS_MAX);

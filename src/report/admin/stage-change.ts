@@ -1,4 +1,7 @@
-/** Handles `POST /api/v1/stage`, which requests a stage change. The stage guard decides whether the change is safe. */
+/**
+ * Handles `POST /api/v1/stage`, which requests a stage change. adoption/stage-guard.ts decides whether to allow the
+ * change.
+ */
 
 import type { StepOrder } from '../../control/adoption/manual-step.ts';
 import type { Objection } from '../../control/adoption/readiness/readiness.ts';
@@ -96,9 +99,9 @@ function onlyRing({ rings }: ProcessState): string | { readonly why: string } {
  * Requests a stage for all the fences that this process runs in one ring. A caller that contacts many processes then
  * does not need to know the fences' names.
  *
- * `label` identifies the ring, and is hex-encoded. The function first looks for a ring with that name, and then for a
- * ring that is the only one with that cluster label. Returns an empty list if the ring has no fence in this process. If
- * `check` is true, the request is a dry run.
+ * `label` is the ring's name, hex-encoded. If no ring has that name, `label` is read as a cluster label, which must not
+ * be shared with another ring. Returns an empty list if the ring has no fence in this process. If `check` is true, the
+ * request is a dry run.
  */
 async function changeRing(
   { rings, fences, gateway }: ProcessState,
@@ -112,7 +115,8 @@ async function changeRing(
     all.find((one) => one.fences.some(({ config }) => !config.isLabelShared && hexOf(config.label) === label));
   if (ring === undefined) return [];
   const answers = await (check ? ring.checkStage(wanted, fences) : ring.requestStage(wanted, fences));
-  // A `--fleet` command starts with a dry run, and derives its sequence number from the responses.
+  // The stage commands of a ring are numbered. A `--fleet` command starts with a dry run, and derives its own number
+  // from `lastOrder` in the responses.
   const lastOrder = check ? ring.lastOrder() : undefined;
   return answers.map(({ fence, answer }) => {
     const { config, inspection } = fence;

@@ -20,8 +20,8 @@ export interface ProcessState extends FindingSources {
   readonly gatewayNotReady?: () => Promise<readonly string[]>;
   metrics(): Promise<{ readonly contentType: string; readonly body: string }>;
   /**
-   * Handles the leader's report request, and signs the response with the token that signed the request. Undefined
-   * unless this is a gateway that the chart installed.
+   * Handles the leader's request for this gateway's report. The response is signed with the same token as the request.
+   * Undefined unless this process is a gateway that the Helm chart installed.
    */
   readonly report?: ((question: string, token: string) => Promise<AdminResponse>) | undefined;
   /**

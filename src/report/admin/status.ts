@@ -52,8 +52,8 @@ function fenceStatus(fence: FenceState, state: ProcessState) {
   const notReady = state.notReady(config.name);
   const marks = marksOf(fence.adoption.evidence.situation());
   const findings = ranked([...state.fileProblems(), ...fencesFindings([fence], marks, state)]).map(
-    // This status covers one fence, so each finding omits the fence's name. The `notReady` field already reports the
-    // finding `not_ready`, so clients are told not to show that finding again.
+    // This status covers one fence, so each finding omits the fence's name. The `not_ready` finding repeats the
+    // `notReady` field, so its `isListed` is false, which tells clients not to list it.
     ({ fences: _, ...one }) => showFinding(one, one.code !== 'not_ready'),
   );
   return {

@@ -17,8 +17,8 @@ export interface Finding extends ReportedFinding {
 type Facts<Code extends FindingCode> = FactsOf<Code> extends undefined ? [] : [facts: FactsOf<Code>, subject?: string];
 
 /**
- * Creates a finding. Pass a `subject` if the text contains counts or durations that change while the finding stays the
- * same.
+ * Creates a finding. A finding is normally identified by its code and its text. If the text contains counts or
+ * durations that change over time, pass a `subject`, which identifies the finding in place of the text.
  */
 export function found<Code extends FindingCode>(code: Code, ...given: Facts<Code>): Finding;
 export function found(code: FindingCode, facts?: unknown, subject?: string): Finding {

@@ -61,8 +61,9 @@ export function unexplainedSplit(reading: RingReading): Split | undefined {
 }
 
 /**
- * Returns the finding about members behind NAT. If an advertised address is not on the allowlist, the finding can
- * become the overall verdict. Otherwise it is only a warning, which is shown while the ring is below `enforce`.
+ * Returns the finding about members behind NAT. If one of them advertises an address that is not on the allowlist, the
+ * finding can change the overall verdict on the ring's health. Otherwise the finding is only a warning, which is shown
+ * while the ring is below `enforce`.
  */
 export function natFinding({ cluster: ring, behindNat, lowest }: RingReading): Finding | undefined {
   if (behindNat.length === 0) return undefined;

@@ -22,7 +22,10 @@ import { admissionFindings } from './of-admission.ts';
 import { downtimeFinding, marksFinding } from './of-kernel-fallback.ts';
 import { stateSizeFinding } from './of-state-size.ts';
 
-/** The maximum number of peers that get their own finding. The last finding also counts the remaining peers. */
+/**
+ * The maximum number of peers that get their own finding. If there are more peers, the last finding says how many were
+ * left out.
+ */
 const PEERS_MAX = 5;
 /**
  * How long the fence keeps reporting that it had contact with another ring. The time is fixed, because the fence cannot
@@ -48,7 +51,7 @@ export function fencesFindings(
   surroundings: FenceSurroundings,
 ): Finding[] {
   // Fences at the same stage have the same informational findings (`notesOf`), and only the numbers in them differ. So
-  // take those findings from one fence per stage, and prefer a fence that can detect merges.
+  // take those findings from one fence per stage. Prefer a fence that can detect when its ring merges with another.
   const canTell = ({ inspection }: FenceState) => Number(inspection.gossip?.canTellMerges() ?? false);
   const active = fences.filter(({ adoption }) => !adoption.unusedPort.isIdle());
   const sorted = active.toSorted((a, b) => canTell(b) - canTell(a));

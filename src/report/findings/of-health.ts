@@ -105,8 +105,8 @@ function deadInstances(reading: RingReading): Finding | false {
  */
 function forgetRequests(id: string, entries: readonly Orphan[]): Record<'request' | 'otherPath', string | undefined> {
   const field = `forget=${percentEncoded(id)}`;
-  // The status page of a hash ring may be at one of two URL paths, depending on the app. The finding mentions the
-  // second path at the end of its text, so the request for such a page must come last.
+  // Some hash rings have two possible paths for their status page, depending on the app. The request uses the first
+  // path, and the finding's text ends by suggesting the second. So put the request for such a hash ring last.
   const pages = entries.map(({ ring }) => pagesOf(ring.rows)).sort((a, b) => a.length - b.length);
   const paths = [...new Set(pages.flatMap((some) => some.slice(0, 1)))].slice(-REQUESTS_MAX);
   const requests = paths.map((path) => `curl -d ${field} http://HOST:HTTP_PORT${path}`);

@@ -10,12 +10,12 @@ import { type RingReading, whoAt } from './reading.ts';
 import { compareText, nameList } from './words.ts';
 
 /**
- * The reasons for which a fence may reject a member of its own ring, if that member has no fence or its fence is at
- * another stage.
+ * The reject reasons that can apply to a member of the fence's own ring. Such a member may be rejected if it has no
+ * fence, or if the two fences are at different stages.
  */
 const CUT_OFF_REASONS: readonly RejectReason[] = ['label_missing', 'label_foreign', 'peer_not_admitted'];
 
-/** `explained` are the names of members that another finding covers. */
+/** `explained` holds the names of the members that another finding already covers. These members are skipped. */
 export function reachabilityFindings(reading: RingReading, explained: ReadonlySet<string>): (Finding | false)[] {
   // When someone separates two rings, the other ring's members are meant to fail. So skip foreign members.
   const foreign = reading.members.flatMap(({ member, standing }) => (standing.is === 'foreign' ? member.name : []));
@@ -32,9 +32,10 @@ export function reachabilityFindings(reading: RingReading, explained: ReadonlySe
 }
 
 /**
- * A flapping member is one that memberlist repeatedly suspects. Fences can cause that, while their stages are too far
- * apart or while they reject a member. This function drops the reports that may have such a cause. It keeps a report
- * only if the suspicions continued after the last stage change, the last cut-off and the last rejection of a member.
+ * A flapping member is one that memberlist repeatedly suspects. Fences can cause flapping if their stages are too far
+ * apart, or if they reject a member. This function drops the reports of flapping that fences may have caused. It keeps
+ * a report only if the suspicions continued after a fence last changed its stage, cut off a member, or rejected a
+ * member's traffic.
  */
 function withoutFenceCause({ fences, members }: RingReading, reports: readonly FlappingMember[]): FlappingMember[] {
   if (reports.length === 0) return [];

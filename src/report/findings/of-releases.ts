@@ -12,8 +12,8 @@ import { NAMED_MAX } from './words.ts';
  * release that opened the connection is the newer one. The fence that rejects the join may belong to either release.
  */
 export function refusedReleases({ id, fences, members, neighbourAt, nowMs }: RingReading): Finding[] {
-  // Ignore any address that a member of this ring has had. An app keeps dialling such an address after another pod has
-  // reused it, or after someone has separated the rings.
+  // An app keeps dialling a member's address even after another pod has reused the address, or after someone has
+  // separated the rings. So ignore any address that has belonged to a member of this ring.
   const known = new Set(members.map(({ member }) => member.address));
   const refused = fences
     .flatMap(({ rejections }) => rejections)

@@ -18,8 +18,9 @@ const NEWCOMER_MS = 10_000;
 type Living = readonly ClassifiedMember[];
 
 /**
- * Returns the findings about a ring's gossip. There is always at least one. A fault can cause information to be
- * missing, so missing information is reported only if no fault explains it.
+ * Returns the findings about a ring's gossip. There is always at least one. Some findings only say that the fence lacks
+ * information, for example about who the members are. A fault such as a merge or a split can cause that, so those
+ * findings are reported only if no fault explains them.
  */
 export function gossipFindings(reading: RingReading): Finding[] {
   const { cluster: ring, doubt, fences } = reading;
@@ -79,7 +80,10 @@ function merged(reading: RingReading, living: Living): Finding | undefined {
   return found('merged', { ring: reading.cluster, others: clustersOf(foreigners), ...counts });
 }
 
-/** Foreign instances stay in the hash rings after their members have left, and the apps keep routing data to them. */
+/**
+ * Reports hash ring instances that belong to foreign members. These instances stay in the hash rings after the foreign
+ * members have left, and the apps keep routing data to them.
+ */
 function foreignInstances(reading: RingReading): Finding | undefined {
   const instances = foreignAmong(reading.suspectInstances);
   if (instances.length === 0) return undefined;

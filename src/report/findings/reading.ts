@@ -1,4 +1,4 @@
-/** A ring's report, with what a gateway knows about the addresses in it. */
+/** Extends a ring's report with what a gateway knows about each address, such as the pod's name and ring. */
 
 import type { SuspectInstance } from '../../control/ring/deviations.ts';
 import type { ClassifiedMember } from '../../control/ring/members.ts';

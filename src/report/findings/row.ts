@@ -1,4 +1,4 @@
-/** The types for a row in the table of findings (table.ts). */
+/** The types for the table of findings (table.ts). Each row of that table defines one kind of finding. */
 import type { ReportedFinding } from '../../control/telemetry/gateway-state.ts';
 
 /** The verdict kinds, worst first. `Verdict` in admin/overview/model.ts explains each. */
@@ -46,8 +46,8 @@ export interface FindingRow {
   readonly scope?: 'process' | 'leader' | 'check';
   readonly alert?: FindingAlert;
   /**
-   * A generic explanation of the finding, and its fix, for the alerts and the manual. A note without a `verdict` has
-   * neither.
+   * `summary` explains the finding in general terms, and `remedy` says how to fix it. The alerts and the manual use
+   * both. A finding at level `note` omits both, unless it has a `verdict`.
    */
   readonly summary?: string;
   readonly remedy?: string;
@@ -64,8 +64,8 @@ export interface FindingRow {
   /** Set if Ringfence already logs the cause when it happens. The periodic log of findings then skips this finding. */
   readonly isLoggedAtOnce?: true;
   /**
-   * Builds the finding's text from `facts`. The strings in `facts` are already escaped. `remedy` is this row's generic
-   * remedy, for use if the text has no more specific advice.
+   * Builds the finding's text from `facts`. The strings in `facts` are already escaped. `remedy` is the generic fix for
+   * this kind of finding. The text can use it if there is no more specific advice.
    */
   say(facts: never, remedy: string): string | Headline;
 }

@@ -30,14 +30,14 @@ export function classOccurs({ config }: FenceState, { direction, transport, kind
   }
 }
 
-/** Whether a frame of that class can have that label state. */
+/** Whether a frame of the given traffic class can be in the label state `state`. */
 export function stateOccurs({ transport }: TrafficClass, state: LabelState): boolean {
   if (transport === 'tls') return state === 'opaque';
   if (transport === 'unknown') return state === 'malformed';
   return state !== 'opaque';
 }
 
-/** Whether a frame of that class can be rejected for that reason. */
+/** Whether the fence can reject a frame of the given traffic class for `reason`. */
 export function reasonOccurs(
   fence: FenceState,
   { direction, transport, kind }: TrafficClass,
@@ -104,7 +104,10 @@ export function reasonOccurs(
   }
 }
 
-/** The rejection reasons that depend on the stage, in addition to those that start with `label_`. */
+/**
+ * Rejection reasons that apply only at some stages. The reasons that start with `label_` also depend on the stage, and
+ * `wouldRejectOccurs` checks for them separately.
+ */
 const STAGE_DEPENDENT: ReadonlySet<RejectReason> = new Set([
   ...REFUSED_REASONS,
   ...SHIELD_REASONS,

@@ -18,7 +18,10 @@ export function seriesOf(findings: readonly Finding[], labels: Labels = {}): Met
   return oneOfEachCode(findings.filter(isNotable)).map(({ code }) => one(1, { ...labels, code }));
 }
 
-/** Each process exports its own findings. The leader also exports those that need the reports of all nodes. */
+/**
+ * Each process exports its own findings. The leader also exports the findings that it derives from the reports of all
+ * nodes.
+ */
 export function findingSeries(sources: FindingSources, scrapes: readonly (RingScrape | FenceScrape)[]): MetricValue[] {
   const cluster = sources.gateway?.cluster();
   const led = cluster !== undefined && 'isLeader' in cluster && cluster.isLeader ? clusterRings(sources.gateway) : [];

@@ -6,8 +6,8 @@ import type { RingOverview, Verdict } from '../admin/overview/model.ts';
 
 export interface NextAction {
   /**
-   * `finding` means that the ring's verdict or one of its problems tells the user what to do. `blocked` means that the
-   * next stage is not known to be safe.
+   * `finding` means that the user should follow the advice in one of the ring's findings. `blocked` means that the next
+   * stage is not known to be safe.
    */
   readonly kind: 'finding' | 'merge' | 'blocked' | 'wait' | 'advance' | 'none';
   /** A few words for the table of rings. */
@@ -18,8 +18,8 @@ const CHECK_FINDINGS: NextAction = { kind: 'finding', text: 'Check the findings'
 const HEALTHY: readonly Verdict['kind'][] = ['own', 'no_merge_seen'];
 
 export function nextActionOf({ verdict, merge, problems, ladder: { advice, next } }: RingOverview): NextAction {
-  // The fix for a cut-off member may lower the stage, whereas the fix for a merge raises it. So the cut-off member
-  // comes first.
+  // If a ring has both a cut-off member and a merge, recommend fixing the cut-off member first. The two fixes can
+  // conflict: fixing a cut-off member may lower the stage, whereas fixing a merge raises it.
   if (verdict.kind === 'cut_off') return CHECK_FINDINGS;
   if (merge !== null) return { kind: 'merge', text: merge.remedy.head };
   if (!HEALTHY.includes(verdict.kind) || problems.length > 0) return CHECK_FINDINGS;

@@ -252,8 +252,8 @@ export function noSuchRing(ring: string, rings: readonly unknown[], notes: reado
 }
 
 /**
- * Returns the path of the adoption endpoint, limited to `fence` if it is set. The limit keeps the response small,
- * because the response lists up to a thousand members per fence.
+ * Returns the path of /api/v1/adoption. If `fence` is set, the path asks for that fence only. This keeps the response
+ * small, because the response lists up to a thousand members per fence.
  */
 export function adoptionPath(fence: string | undefined): string {
   return `/api/v1/adoption${fence === undefined ? '' : `?fence=${encodeURIComponent(fence)}`}`;

@@ -12,8 +12,9 @@ interface Answered {
 }
 
 /**
- * Returns the findings that have the `wanted` level, such as `problem`. Omits a finding if `isListed` is false, because
- * another part of the output already shows it. Older Ringfence releases send only the text of each finding.
+ * Returns the findings that have the `wanted` level, such as `problem`. If another part of the output already shows a
+ * finding, its `isListed` is false and this function omits it. Older Ringfence releases send only the text of each
+ * finding.
  */
 export function findingsAt(answer: Answered, wanted: Level): readonly ShownFinding[] {
   const { findings, problems = [], notes = [] } = answer;

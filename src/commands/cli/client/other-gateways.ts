@@ -39,9 +39,9 @@ const LIST_MAX_MS = 10_000;
 /** The gateway of another node. */
 export interface GatewayAt {
   readonly node: string;
-  /** The name of its pod, or its address if the name is unknown. */
+  /** The name of the gateway's pod, or the gateway's address if the name is unknown. */
   readonly name: string;
-  /** The URL of its admin API. Undefined while its pod has no address. */
+  /** The URL of the gateway's admin API. Undefined while the gateway's pod has no address. */
   readonly admin: string | undefined;
 }
 
@@ -170,7 +170,7 @@ export async function askOtherGateways(
 }
 
 /**
- * Returns every fence with its gateway. A fence knows no members until its app has gossiped, so such fences come last.
+ * Returns every fence with its gateway. Fences that know no members yet, because their app has not gossiped, come last.
  */
 export function fencesOf(gateways: readonly GatewayFences[]): readonly { gateway: GatewayFences; fence: Fields }[] {
   return gateways

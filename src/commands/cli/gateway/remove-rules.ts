@@ -43,7 +43,10 @@ export async function removeNodeRules(directory: string): Promise<number> {
   return failed.length === 0 ? EXIT.ok : EXIT.failure;
 }
 
-/** A gateway that runs alongside this command would reinstall the rules, so tell it to release its pods first. */
+/**
+ * Tells the gateway on this node to stop fencing its pods. Otherwise that gateway would reinstall the rules that this
+ * command removes.
+ */
 async function retireGateway(): Promise<void> {
   try {
     await callAdmin({ admin: DEFAULT_ADMIN, path: '/api/v1/retire', body: {}, timeoutMs: RETIRE_MS });

@@ -52,7 +52,7 @@ function decode(name: string, bytes: Buffer): Input {
   return { name, text: file.text, encode: (text) => Buffer.concat([mark, encode(text)]) };
 }
 
-/** The output has the encoding of the input file, or UTF-8 if there are several. */
+/** Encodes `text` in the same encoding as the input file. Uses UTF-8 if there are several input files. */
 export function encodeLike([first, second]: readonly Input[], text: string): Buffer {
   return first !== undefined && second === undefined ? first.encode(text) : Buffer.from(text);
 }

@@ -21,7 +21,7 @@ export interface InjectFlags extends SidecarFlags {
 
 const LEVELS = ['privileged', 'baseline', 'restricted'];
 
-/** Rejects with a CliError. */
+/** Runs `ringfence inject`, and resolves with the exit code. On failure, rejects with a CliError. */
 export async function inject(files: readonly string[], flags: InjectFlags, isDefaultImage: boolean): Promise<number> {
   const settings = Object.fromEntries((flags.set ?? []).map(parseSetting));
   if (!LEVELS.includes(flags.podSecurity ?? 'privileged'))

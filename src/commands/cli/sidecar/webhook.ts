@@ -89,7 +89,10 @@ async function open(options: WebhookOptions): Promise<Webhook> {
   }
 }
 
-/** On the first signal, drains and then stops. On a second signal, stops immediately. */
+/**
+ * After the first signal, keeps serving requests for DRAIN_MS and then stops. A second signal stops the webhook
+ * immediately.
+ */
 async function untilSignalled(webhook: Webhook, signals: Signals, log: Log): Promise<number> {
   const signal = await signals.next();
   webhook.drain();

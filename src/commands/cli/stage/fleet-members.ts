@@ -7,8 +7,8 @@ import { adoptionPath, askAdoption, fieldsOf, informedFirst, listOf, noSuchRing,
 import { findRing, type GatewayAt, listGateways, type RingChoice, toldGateways } from '../client/other-gateways.ts';
 
 /**
- * The timeout for listing the gateways through the API server. It is short, because the leader also reports the
- * gateways, and the API server's list only adds to that.
+ * The timeout for asking the API server for the list of gateways. It is short, because that list only supplements the
+ * one from the leader.
  */
 export const LIST_MS = 1_000;
 
@@ -21,11 +21,11 @@ export interface Member {
   /** The escaped member name. Undefined if gossip lists no member at the address. */
   readonly name: string | undefined;
   readonly address: string;
-  /** Whether gossip reports it as dead or left. */
+  /** Whether gossip reports the member as dead or left. */
   readonly isGone: boolean;
-  /** Whether gossip reports it as alive or suspect, or DNS or the API server lists it. */
+  /** Whether gossip reports the member as alive or suspect. Also true if DNS or the API server lists the member. */
   readonly isExpected: boolean;
-  /** Whether it has sent another ring's cluster label. */
+  /** Whether the member has sent another ring's cluster label. */
   readonly isForeign: boolean;
   readonly isQuarantined: boolean;
   /**
@@ -36,7 +36,7 @@ export interface Member {
 }
 
 export interface Fleet {
-  /** The admin API that listed the members. */
+  /** The address of the admin API that returned the list of members. */
   readonly admin: string;
   /** The key that identifies the ring in a request, in hex. */
   readonly label: string;
@@ -59,7 +59,10 @@ interface FleetGateways {
   readonly listed: Promise<readonly GatewayAt[]>;
 }
 
-/** Rejects with a CliError. */
+/**
+ * Finds the members and gateways of the ring that `flags` select. Rejects with a CliError on failure, for example if
+ * the flags match no ring or several rings.
+ */
 export async function fleetOf(flags: FleetFlags): Promise<Fleet> {
   const { fence: only, ring } = flags;
   const { admin, fences } = await findRing(flags);

@@ -67,7 +67,7 @@ interface Round {
 
 /** The criteria for evaluating the responses. */
 interface Goal {
-  /** The stages that a fence may report. */
+  /** The stages that count as success. A fence that reports any other stage counts as a failure. */
   readonly stages: readonly unknown[];
   /**
    * Whether the command fails if a gateway with pods of the ring does not respond. If true, it fails even when the
@@ -98,9 +98,9 @@ interface Said {
 const OPEN_STAGES = ['observe', 'accept'];
 
 /**
- * `ringfence stage observe --fleet --force`, the emergency command to use when fences have split a ring. It asks one
- * fence for the ring's members, and immediately turns off filtering on all of their fences. Rejects with a CliError
- * that lists every fence that may still be filtering.
+ * Runs `ringfence stage observe --fleet --force`, the emergency command to use when fences have split a ring. It asks
+ * one fence for the list of members, and then immediately turns off filtering on every member's fence. Rejects with a
+ * CliError that lists every fence that may still be filtering.
  */
 export async function openFleet(flags: FleetFlags, timeMs: number = OPEN_MS): Promise<number> {
   const fleet = await fleetOf(flags);
@@ -157,8 +157,8 @@ export async function checkFleet(stage: string, flags: FleetFlags, timeMs: numbe
   const checkAt = callsOf(flags, { ...body, check: true }, proposed);
   const check = (admin: string) => ask({ ...checkAt(admin), timeoutMs: timeMs });
   const checked = await askFleet(fleet, goal, check, timeMs + LIST_MS);
-  // If a member has no fence, the fix is to force the ring to a lower stage. That member cannot respond, so a forced
-  // step down must not require a response from every member.
+  // Users force a ring to a lower stage to reconnect a member that has no fence. Such a member cannot respond to this
+  // command. So a forced change to a lower stage must not require a response from every member.
   const excused = force && goesDown(stage, checked) && { needsGateways: false, mayBeSilent: () => true };
   const results = sayRound(flags, fleet, { ...goal, ...excused, stages: STAGES }, checked);
   const take = async (): Promise<number> => {
@@ -176,8 +176,8 @@ export async function checkFleet(stage: string, flags: FleetFlags, timeMs: numbe
       goal.mayBeSilent(member) && !ready.includes(adminAt(member.address, fleet.admin));
     const said = sayRound(flags, fleet, { ...goal, mayBeSilent }, { ...checked, answers });
     const moved = [...answers.values()].flatMap(rowsOf).filter(({ error }) => error === undefined);
-    // Omit the warnings that another fence is at a higher stage (`fence_ahead`). By now, that fence has either changed
-    // to the same stage, or is listed as a failure.
+    // A fence may warn that another fence is still at a higher stage (`fence_ahead`). Omit those warnings. By now, the
+    // other fence has either changed to `stage` too, or is listed as a failure.
     return finish(said, 'FAILED', there, [
       ...namedMembers('cuts off', moved, 'fence_ahead'),
       ...restartWarnings(moved),
@@ -313,8 +313,8 @@ async function insist(call: AdminCall, untilMs: number): Promise<Answer> {
     // refusal, which is more informative.
     if ('why' in next) return 'why' in answer ? next : answer;
     answer = next;
-    // Retry if a refusal may be temporary: another stage change is in progress, or the fence's information about the
-    // members has changed since the check.
+    // Retry if a refusal may be temporary. Another stage change may be in progress. Or the fence may have learned
+    // something new about the members since the command asked whether the change is safe.
     if (!answer.some((row) => row['final'] === false && !isStarting(row))) break;
     await sleep(AGAIN_MS);
   }
@@ -349,8 +349,8 @@ function sayRound(flags: FleetFlags, fleet: Fleet, goal: Goal, round: Round): re
     const answer = answerOf(url);
     if (!('why' in answer) || ours.some((one) => !('why' in answerOf(one.admin))))
       return ours.flatMap((one) => sayRows(answerOf(one.admin), node));
-    // If the leader did not report this gateway, the gateway may have no pod of the ring. Its failure to respond is
-    // then acceptable. If it does have such a pod, the output line for that member shows the failure.
+    // A gateway that the leader did not report might not have any pods of this ring, so the command does not require a
+    // response from it. If the gateway does have such a pod, the output line for that member shows the failure.
     const isOk = !goal.needsGateways || !fleet.gateways?.told.some((one) => one.node === node);
     return [{ isOk, text: `the gateway on ${node}: ${answer.why}` }];
   });

@@ -13,7 +13,10 @@ import { type RemarkKind, remark, restartWarnings } from './remark.ts';
 const NAMES_MAX = 3;
 const LINES_MAX = 20;
 
-/** `rows` holds the fences in the response from /api/v1/stage. Throws a CliError if a fence refused. */
+/**
+ * Prints the result of a stage change. `rows` is the response from /api/v1/stage, with one row for each fence. Throws a
+ * CliError if a fence refused the change.
+ */
 export function sayRing(stage: string, rows: readonly Fields[]): number {
   const ring = textOf(rows[0]?.['cluster']) ?? 'the ring';
   const went = rows.filter(({ error }) => error === undefined);

@@ -42,8 +42,8 @@ class StageWait {
   /** The lowest stage of any fence at the last check, or the stage that this command has set since then. */
   #reached: Stage | undefined;
   /**
-   * The sequence number of the last stage command, as seen at the previous check. Undefined after this wait has taken a
-   * step itself, because that step changes the number.
+   * The sequence number of the last stage command, as seen at the previous check. Undefined just after this command has
+   * changed the stage itself, because that also changes the number.
    */
   #sequence: number | undefined;
   #pauseMs: number = PAUSE_MS.first;
@@ -83,7 +83,10 @@ class StageWait {
     }
   }
 
-  /** Throws a CliError if someone else has intervened since the last check. */
+  /**
+   * Records the stages that the fences reported. Throws a CliError if someone else has lowered the stage, or has set it
+   * again without changing it, since the last check.
+   */
   #record({ lowest, highest, sequence }: Position): void {
     this.#direction ??= isBelow(this.#goal, highest) && !isBelow(lowest, this.#goal) ? 'down' : 'up';
     const reached = this.#reached ?? lowest;

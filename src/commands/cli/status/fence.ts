@@ -98,9 +98,9 @@ function figureLines(fence: FenceStatus): Block[] {
 }
 
 /**
- * Returns the rows that show fence downtime, and whether arriving gossip carries the DSCP mark. Recent downtime is
- * already shown as a note elsewhere in the output, so its row appears only after that note has expired. Older Ringfence
- * releases report neither value.
+ * Returns up to two rows. The first shows how long the fence was down. After recent downtime, a note elsewhere in the
+ * output already says this, so the row appears only once that note has expired. The second row shows how many members'
+ * gossip arrives with the DSCP mark that fences set. Older Ringfence releases report neither value.
  */
 function holdLines({ away, marks }: FenceStatus): Block[] {
   const { seconds, passed, dropped, note } = fieldsOf(away);

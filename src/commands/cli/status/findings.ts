@@ -1,6 +1,6 @@
 /**
  * Formatting shared by all forms of `ringfence status`: the overall verdict, truncated lists, member counts, and the
- * obstacles to a step.
+ * obstacles to a stage change.
  */
 
 import { type Block, field, paragraph, render } from '../../../base/terminal/layout.ts';
@@ -50,7 +50,7 @@ export function namesText(names: readonly string[], total = names.length): strin
   return `${shown.join(', ')}${total > shown.length ? ` and ${total - shown.length} more` : ''}`;
 }
 
-/** Whether the verdict at the top of the output, `said`, already contains a ring's verdict. */
+/** Whether the output has already shown a ring's verdict. `said` is the overall verdict at the top of the output. */
 export function isSaid(verdict: Verdict, said: Verdict | undefined): boolean {
   return said?.head === verdict.head && said.text.startsWith(verdict.text);
 }
@@ -89,7 +89,10 @@ export function waitSuffix(wait: string | undefined): string {
   return wait === undefined ? '' : ` yet (${wait})`;
 }
 
-/** Lists the members that a step would cut off, then the members that lack evidence, and then the notes on the step. */
+/**
+ * Formats the obstacles to a stage change (`step`). Lists the members that the change would cut off, then the members
+ * for which the effect is unknown, and then any notes on the change.
+ */
 export function stepLines(step: unknown, indent: number): Block[] {
   const { against, againstTotal, notes } = fieldsOf(step);
   const line = (head: Text, text: string) => paragraph([' '.repeat(indent), head], text);

@@ -40,7 +40,7 @@ const KEYS = ['NAME', 'STATE', 'BELONGS', 'FENCE'];
 
 /**
  * Rejects with a CliError if the admin API does not respond, if no fence has the name given with `--fence`, or if the
- * fence's Ringfence release lacks the endpoint.
+ * fence's Ringfence release does not serve /api/v1/adoption.
  */
 export async function printFleet(flags: StatusFlags): Promise<number> {
   const { admin, token, fence: only, ring } = flags;

@@ -128,8 +128,8 @@ function deniedLines({ outsiders, knocks }: RingOverview): Block[] {
 }
 
 /**
- * `isTroubled` means that the output has already reported something that needs attention. Even if the next stage change
- * is safe, the wording must then not suggest that the ring is healthy.
+ * Formats the advice on what to do next. `isTroubled` means that the output has already reported a problem. In that
+ * case the advice must not suggest that the ring is healthy, even if the next stage change is safe.
  */
 function nextLines(shown: ShownRing, isTroubled: boolean, isOnly: boolean): Block[] {
   const { ring, fences, detailFlags } = shown;
@@ -194,7 +194,10 @@ export function stepLines({ remedy }: Pick<Merge, 'remedy'>): Block[] {
   ]);
 }
 
-/** After a merge, the next step is to separate the rings. The next stage is mentioned only if something blocks it. */
+/**
+ * Formats the advice for a ring that has merged with another: separate the rings. The ring's next stage change is
+ * mentioned only if something blocks it.
+ */
 function remedyLines({ ring: { ladder }, detailFlags }: ShownRing, { remedy }: Merge): Block[] {
   const lines = [line('next', [toned('strong', `${remedy.head}.`), ` ${remedy.text}`]), ...stepLines({ remedy })];
   const { next, advice } = ladder;

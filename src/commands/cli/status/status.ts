@@ -26,7 +26,7 @@ import { printReport } from './findings.ts';
 import { gatewayParts, nodeHeading, podParts } from './gateway.ts';
 import { awayLines, summaryParts } from './summary.ts';
 
-/** The summary shows at most this many members. POD_LINES limits each list of pods in the same way. */
+/** The summary shows at most MEMBERS_MAX members, and at most `POD_LINES.max` pods in each list of pods. */
 const MEMBERS_MAX = 6;
 const POD_LINES = { max: 3, flag: '--verbose' };
 
@@ -87,12 +87,13 @@ export function summaryOf(status: Status, overview: Overview, flags: StatusFlags
   const node = status.gateway === undefined || flags.fence !== undefined ? undefined : fieldsOf(status.gateway);
   const rings = chosenRings(overview, flags).map((ring) => {
     const fences = chosen.filter(({ name }) => ring.fences.includes(name));
-    // On a gateway, --verbose alone does not print all the obstacles to the next stage change, or all the notes about
-    // it. So suggest --fence as well.
+    // On a gateway, --verbose alone does not print everything about the next stage change: it omits some obstacles and
+    // notes. So suggest --fence as well.
     const detailFlags = node === undefined ? '--verbose' : `--verbose --fence ${shellWord(ring.fences[0] ?? '')}`;
     return { ring, fences, subtitle: fencesText(ring, fences), detailFlags, areProblemsListed: node !== undefined };
   });
-  // The cluster-wide table adds nothing with --fence, or if there is one ring and all its fences are on this node.
+  // Omit the table of rings on all nodes if --fence is set. Also omit it if it would only repeat this node's summary:
+  // it has one ring, all of that ring's fences are on this node, and there is no target stage or progress to show.
   const rows = clusterRows(overview, flags.ring);
   const isAllHere =
     rows.length === 1 && rows[0]?.progress === null && !rows[0].goal && rows[0].members === chosen.length;
@@ -142,8 +143,8 @@ function urgencyOf({ ring, ready }: FenceStatus): number {
 }
 
 /**
- * Returns the fences that --fence and --ring select. A gateway may have none yet. Throws a CliError if a flag matches
- * nothing.
+ * Returns the fences that --fence and --ring select. The list can be empty, because a gateway may have no fences yet.
+ * Throws a CliError if a flag matches nothing.
  */
 function pickFences(fences: readonly FenceStatus[], { fence, ring }: StatusFlags): readonly FenceStatus[] {
   const named = fences.filter(({ name }) => fence === undefined || name === fence);
@@ -184,8 +185,8 @@ function isStatus(value: unknown): value is Status {
 }
 
 /**
- * Extracts each fence's next step, with all its obstacles, from /api/v1/adoption. /api/v1/status has only the first few
- * obstacles.
+ * Extracts each fence's next stage change from /api/v1/adoption, with all the obstacles that block the change.
+ * /api/v1/status lists only the first few obstacles.
  */
 function nextSteps(answer: unknown): ReadonlyMap<string, unknown> {
   const fences = adoptionFences(answer, undefined) ?? [];

@@ -52,7 +52,10 @@ function urgencyOf({ verdict, merge, problems, ladder }: RingOverview): number {
   return findings.lastIndexOf(true);
 }
 
-/** Formats recent fence downtime. Older Ringfence releases do not report it. */
+/**
+ * Formats a warning that a fence was recently down. Older Ringfence releases do not report downtime, so `away` may be
+ * undefined.
+ */
 export function awayLines(away: DowntimeOverview | null | undefined, nowMs: number): Block[] {
   if (away === null || away === undefined) return [];
   const ago = agoText(away.until, nowMs);

@@ -127,8 +127,8 @@ function rowFacts<Row>({ total, rows }: Bounded<Row>, factOf: (row: Row) => Fact
 }
 
 /**
- * The downtime line is printed again after each new period of downtime. It is not printed again when an old period
- * drops out of the total for the last hour.
+ * Returns the line that reports how long fences were down in the last hour. `watch` prints the line again after each
+ * new period of downtime, but not when an old period drops out of the total.
  */
 function awayFact(away: DowntimeOverview): Fact {
   return { key: 'away', text: [away.isLong ? toned('bad', 'PROBLEM: ') : '', awayText(away)], version: away.until };

@@ -37,9 +37,11 @@ const FORMS: readonly (readonly [CaptureReason, readonly RegExp[]])[] = [
 const VAGUE: ReadonlySet<CaptureReason> = new Set(['no_hex', 'hex_unknown', 'hex_length', 'base64']);
 
 /**
- * Improves the error for a text file that contains no packets. If `sample`, the start of the file, is an app's log or
- * member list, the returned failure says so. A damaged hex dump may have a few log lines around it. A failure that
- * names a specific defect is therefore replaced only if most lines are app output.
+ * Improves the error for a text file that contains no packets. `sample` is the start of the file. If it is an app's log
+ * or member list, the returned failure says so.
+ *
+ * If `failure` names a specific defect, the file may be a damaged hex dump with a few log lines around it. In that
+ * case, the function replaces `failure` only if most lines are app output.
  */
 export function explainAppOutput(failure: CaptureFailure, sample: Uint8Array): CaptureFailure {
   // The patterns match only ASCII. With its NUL bytes removed, ASCII text is the same in every encoding, even if the

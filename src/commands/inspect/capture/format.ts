@@ -1,8 +1,8 @@
 /** The types shared by the readers of all capture formats: their interface, frames and failures. */
 
 /**
- * Pieces of hex text that the reader skipped because they are not packets. Each entry covers the pieces with the same
- * failure reason.
+ * In a capture given as hex text, the reader skips any block of hex digits that is not a packet. One `Skipped` counts
+ * all the blocks that were skipped for the same reason.
  */
 export interface Skipped {
   readonly first: CaptureFailure;
@@ -89,7 +89,10 @@ export const CAPTURE_SENTENCES = {
 export interface FormatReader {
   /** Reads one record. Returns true on success, and false if the queue does not hold a complete record yet. */
   step(): boolean | CaptureFailure;
-  /** Called at the end of the file. Reads any remaining data that `step` could not recognise as complete. */
+  /**
+   * Called at the end of the file. Reads any data that `step` was holding back in case more followed, such as the last
+   * packet of a hex dump.
+   */
   end?(): CaptureFailure | undefined;
   skipped?(): readonly Skipped[];
 }

@@ -1,6 +1,7 @@
 /**
- * Recognises gossip by its first bytes, for traffic that the port does not identify as gossip. The gossip decoders
- * cannot do this, because they are as lenient as memberlist, which accepts `00 80` as a ping.
+ * Recognises gossip by its first bytes. This is needed when the port number does not show that the traffic is gossip.
+ * The gossip decoders cannot be used for this, because they are as lenient as memberlist, which accepts `00 80` as a
+ * ping.
  */
 
 import { isUtf8 } from 'node:buffer';
@@ -10,7 +11,9 @@ import { u16be } from './bytes.ts';
 
 const CRC_HEADER_BYTES = 5;
 
-/** The protobuf tag of a string in field 1, which is the key in dskit's and Alertmanager's messages. */
+/**
+ * The protobuf tag for field 1 with a string value. dskit's and Alertmanager's messages store their key in that field.
+ */
 const KEY_TAG = 0x0a;
 
 /** Whether `bytes` starts like a gossip packet, with either a text label or an unencrypted message. */

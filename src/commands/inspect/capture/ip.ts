@@ -27,7 +27,7 @@ interface Fragment {
   readonly more: boolean;
 }
 
-/** `cut`: the capture ends inside the headers. */
+/** Why a packet cannot be decoded. `cut` means that the captured bytes end in the middle of the headers. */
 type IpFault = 'cut' | 'ip_malformed';
 
 const V4_HEADER_BYTES = 20;
@@ -38,7 +38,10 @@ const EXTENSION = { hopByHop: 0, routing: 43, fragment: 44, authentication: 51, 
 const EXTENSIONS: ReadonlySet<number> = new Set(Object.values(EXTENSION));
 const EXTENSION_MIN_BYTES = 8;
 
-/** The maximum number of extension headers per packet. Each type may appear once, and one type twice (RFC 8200). */
+/**
+ * The maximum number of extension headers that are decoded per packet. A normal packet has far fewer: RFC 8200 allows
+ * one header of each type, and two Destination Options headers.
+ */
 const EXTENSIONS_MAX = 16;
 
 /** Decodes the IP packet at offset `at`. Never throws: any input yields a packet or a fault. */

@@ -19,7 +19,10 @@ const VERSION_MINOR = 4;
 /** The longest record that libpcap accepts (`MAXIMUM_SNAPLEN`). */
 export const RECORD_MAX_BYTES = 262_144;
 
-/** The link type is in the lower bits of `network`; the upper ones give the length of a frame's checksum. */
+/**
+ * The lower bits of the file header's `network` field hold the link type. The upper bits give the length of a frame's
+ * checksum.
+ */
 const LINK_TYPE_MASK = 0xffff;
 
 interface Variant {
@@ -228,7 +231,10 @@ function readInterface(block: Uint8Array, order: ByteOrder): Interface {
   return { linkType: order.u16(block, 8), snapBytes: order.u32(block, 12), ticksPerMs, offsetMs };
 }
 
-/** if_tsresol is a negative power of ten, or of two when the top bit is set. */
+/**
+ * `resolution` is the value of the option if_tsresol. A value of n means that one tick lasts 10^-n seconds. If the top
+ * bit is set, the other bits hold n, and one tick lasts 2^-n seconds.
+ */
 function ticksPerMsOf(resolution: number): number {
   const perSecond = resolution & 0x80 ? 2 ** (resolution & 0x7f) : 10 ** resolution;
   return perSecond / 1e3;

@@ -68,7 +68,8 @@ function openGre(gre: Uint8Array): InnerFrame | undefined {
   const type = u16be(gre, 2);
   const at = 4 + 4 * Object.values(GRE_FLAG).filter((flag) => flags & flag).length;
   if (type === CARRIED.erspan3) return carried(CARRIED.ethernet, gre, at + ERSPAN3_BYTES);
-  // ERSPAN's first version has neither a sequence number nor a header.
+  // ERSPAN versions 1 and 2 use the same GRE protocol type. Version 2 has a GRE sequence number and an ERSPAN header.
+  // Version 1 has neither.
   if (type === CARRIED.erspan)
     return carried(CARRIED.ethernet, gre, flags & GRE_FLAG.sequence ? at + ERSPAN_BYTES : at);
   return carried(type, gre, at);

@@ -85,13 +85,13 @@ export type FenceReport =
       readonly atMs: number;
       readonly problem: FenceProblem;
       /**
-       * The member name of the responding fence's app. Set if that fence has our cluster label, but gossip does not
-       * list its app at the address. Gossip may list another member there, or none.
+       * The member name that the responding fence reports for its app. Set if that fence has our cluster label, but
+       * gossip does not list this name at the address. Gossip may list another member there, or none.
        */
       readonly member?: string;
       /**
-       * The address and port that `member` advertises. Omitted if DNS or the API server lists that same address for the
-       * member.
+       * The address and port that `member` advertises. Omitted in the usual case, in which the member advertises the
+       * address that DNS or the API server lists for it.
        */
       readonly advertises?: string;
       /** Set if the responding fence's app is not a member, because the app does not use that gossip port. */
@@ -151,8 +151,9 @@ export interface Evidence extends GossipSigns {
   readonly probe: ProbeReport | undefined;
   readonly fence: FenceReport | undefined;
   /**
-   * Whether the encryption of the peer's gossip shows that it has a fence: the label was added after the app had
-   * encrypted the frame.
+   * Whether the peer's encrypted gossip shows that the peer has a fence. An app that adds the cluster label itself also
+   * uses the label as associated data for encryption. If a labelled frame has no associated data, a fence added the
+   * label.
    */
   readonly fenced: boolean;
 }
@@ -229,7 +230,7 @@ export function gatherEvidence(sources: EvidenceSources): Evidence[] {
   const recent = others.filter((member) => member.lastSeenMs >= sinceMs && !isPermanentlyGone(member, listed, sources));
   const staying = recent.filter(({ state }) => state !== 'left');
   const taken = new Set(staying.map(({ address }) => address));
-  // A member that left keeps its row while DNS lists its address, unless another member has that address now.
+  // A member that has left is still included while DNS lists its address, unless another member has that address now.
   const named = recent.filter(({ state, address }) => state !== 'left' || (listed.has(address) && !taken.has(address)));
   const known = new Map(records.filter(({ port }) => port === 0).map((record) => [record.address, record]));
   const shared = sharedAddresses(named);
@@ -278,8 +279,8 @@ function evidenceOf(
   const probe = sources.probe(target);
   const unlabelled = record?.unlabelled;
   const admitted = admission.admits(address);
-  // If several members share an address, a frame from that address cannot be attributed to one of them. A ping response
-  // can be, because it comes from the exact port that was pinged.
+  // If several members share an address, the fence cannot tell which of them sent a frame. A ping response still
+  // identifies the member, because it comes from the exact port that was pinged.
   const labelMs = Math.max(ambiguous ? 0 : ownFrameMs(member, record), ownAnswerMs(probe));
   const ownMs = sources.isLabelShared && !admitted ? 0 : labelMs;
   return {
@@ -335,8 +336,9 @@ function sharedAddresses(members: readonly MemberView[]): Set<string> {
 }
 
 /**
- * Returns, for each address, when its last member left. A foreign member's address maps to Infinity, so frames from
- * there never count as evidence.
+ * Returns, for each address, when its last member left. Unlabelled frames from before that time do not make the address
+ * count as a peer. A foreign member's address maps to Infinity, so that all of its unlabelled frames are ignored in
+ * this way.
  */
 function goneAddresses(members: readonly MemberView[]): Map<string, number> {
   const gone = new Map<string, number>();

@@ -17,7 +17,10 @@ import type { Situation } from './situation.ts';
  */
 export const QUIET_MS = 30_000;
 
-/** How long an unlabelled frame may still be in flight after the sender's fence has reported `label`. */
+/**
+ * How long an unlabelled frame may still be in flight after the sender's fence has reported that it is at the stage
+ * `label`.
+ */
 const IN_FLIGHT_MS = 2_000;
 
 export function isFullyFenced({ admitsOnlyPods = false, inspects, evidence }: Situation): boolean {
@@ -63,8 +66,8 @@ export function labellingSince(
  * - It arrived before the member's fence reported the stage `label`.
  * - A labelled frame followed it.
  *
- * If an unlabelled frame arrives after the fence has reported `label`, some traffic bypasses that fence. Such a frame
- * counts for the whole memory.window.
+ * If an unlabelled frame arrives after the member's fence has reported that stage, some traffic is bypassing that
+ * fence. Such a frame blocks `enforce` for the whole memory.window.
  */
 export function withoutEarlierFrames(row: Evidence, situation: Situation): Evidence {
   if (row.unlabelled === undefined) return row;

@@ -8,7 +8,7 @@ import { isAliveOrSuspect } from '../../../core/gossip/members.ts';
 import { STAGE_INDEX, type Stage } from '../../../core/policy/stage.ts';
 import type { Evidence, UnusedFence } from './evidence.ts';
 
-/** Fences that are more than one stage apart reject each other's gossip. */
+/** Whether two stages are equal or adjacent. Fences that are further apart reject each other's gossip. */
 export function isWithinOneStage(a: Stage, b: Stage): boolean {
   return Math.abs(STAGE_INDEX[a] - STAGE_INDEX[b]) <= 1;
 }

@@ -41,9 +41,9 @@ export function wouldRejectJoin(join: IndirectJoin, { admission, evidence, isLab
 }
 
 /**
- * Whether a join reached another ring. `rows` describes the members that the join returned. If two rings have merged,
- * even a join through this ring's load balancer returns foreign members. So the result is true only if the join
- * returned foreign members and no member of this ring.
+ * Whether a join reached another ring. `rows` describes the members that were found through the join. If two rings have
+ * merged, even a join through this ring's load balancer finds foreign members. So the result is true only if the join
+ * found foreign members and no member of this ring.
  */
 function isOtherRing(rows: readonly Evidence[]): boolean {
   const isOurs = (row: Evidence) => !isForeignMember(row) && (row.listed || ownershipOf(row, row).is === 'own');

@@ -18,16 +18,20 @@ import { isAtForeignAddress } from './ownership.ts';
 import { isWithinWindow, type Situation } from './situation.ts';
 import { membersText } from './texts.ts';
 
-/** How long the kernel path stays closed after the fence has rejected a frame. */
+/**
+ * After the fence has rejected a frame, connections must go through the fence for this long before they may use the
+ * kernel path again.
+ */
 export const CLOSED_AFTER_REJECTION_MS = 60_000;
 
 /**
- * The maximum age of the member table. While the kernel path is open, the fence reads the app's member table at shorter
- * intervals than this. An older table therefore means that the app has stopped responding normally.
+ * The maximum age of the member table. While connections bypass the fence on the kernel path, the fence reads the app's
+ * member table at shorter intervals than this. An older table therefore means that the app has stopped responding
+ * normally.
  */
 export const TABLE_MAX_AGE_MS = 30_000;
 
-/** The facts that decide whether the kernel path may open, in addition to the ring's `Situation`. */
+/** These facts and the ring's `Situation` decide whether connections may bypass the fence on the kernel path. */
 export interface KernelPathFacts {
   readonly whenDown?: WhenDown | undefined;
   readonly dscpMarks: boolean;
@@ -36,7 +40,8 @@ export interface KernelPathFacts {
   readonly isAppUp: boolean;
   readonly hasSecondLabel: boolean;
   /**
-   * Whether the fence is waiting to enter a higher stage. The request comes from `auto` or from the GossipRing's spec.
+   * Whether the fence is waiting to enter a higher stage, either because its target stage is higher or because it
+   * advances automatically (`stage: auto`).
    */
   readonly isAdvancing: boolean;
   /**
@@ -49,8 +54,8 @@ export interface KernelPathFacts {
 }
 
 /**
- * Returns the first reason to keep the kernel path closed, so that connections still go through the fence. The reason
- * is an escaped clause that can follow "because". Returns undefined if the path can open.
+ * Returns the first reason why connections must still go through the fence instead of using the kernel path, or
+ * undefined if there is none. The reason is already escaped, and is worded to follow "because".
  */
 export function whyKernelPathIsClosed(situation: Situation, facts: KernelPathFacts): string | undefined {
   return settingsObstacle(situation, facts) ?? labelObstacle(situation, facts) ?? ringObstacle(situation, facts);
@@ -84,8 +89,8 @@ function ringObstacle(situation: Situation, facts: KernelPathFacts): string | un
   if (facts.hasMergeFindings || aliveMembers.some(isAtForeignAddress)) return 'foreign members may be in the ring';
   if (facts.rejectedMs > 0 && nowMs - facts.rejectedMs < CLOSED_AFTER_REJECTION_MS)
     return 'the fence rejected traffic or removed foreign members from gossip in the last minute';
-  // While the kernel path is open, the fence sees only a sample of gossip, and can miss members that join or leave. DNS
-  // or the pod list must therefore include every member.
+  // While connections bypass the fence on the kernel path, the fence sees only a sample of gossip. It can then miss
+  // members that join or leave. DNS or the pod list must therefore include every member.
   const unlisted = aliveMembers.filter(({ listed }) => !listed);
   if (unlisted.length > 0) return `neither DNS nor the pod list includes ${membersText(unlisted)}`;
   const taken = new Set(aliveMembers.map(({ address }) => address));

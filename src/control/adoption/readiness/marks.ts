@@ -1,7 +1,8 @@
 /**
  * A fence sets a DSCP mark on the gossip that it sends. The kernel fallback (the nftables rules that forward gossip
- * while a fence is down) uses the marks to recognise the ring's traffic (docs/design/hold.md). This file determines
- * from which members the marks arrive, and what missing marks would cost while a fence is down. No I/O.
+ * while a fence is down) uses the marks to recognise the ring's traffic (docs/design/hold.md). This file checks whether
+ * each member's gossip arrives with the mark. If marks are missing, it works out what would go wrong while a fence is
+ * down. No I/O.
  */
 
 import { type Stage, wireLabelMode } from '../../../core/policy/stage.ts';
@@ -14,8 +15,8 @@ export const MARK_LOSSES = [
   /** Gossip with the member stops while this fence is down. */
   'gossip',
   /**
-   * The gossip between the two fences carries a label that the app does not support. So gossip with the member stops
-   * while either fence is down.
+   * This fence and the member's fence add a cluster label that the app does not support. So gossip with the member
+   * stops while either fence is down.
    */
   'labelled_gossip',
   /** If another pod reuses the member's address while this fence is down, nothing blocks that pod's traffic. */
@@ -44,10 +45,10 @@ export function marksOf(situation: Situation, stage: Stage = situation.stage): M
   );
   const missing = members.filter(({ address }) => marks.unmarked.has(address));
   const needsFence = labelModes.sends === 'none' && wireLabelMode(stage, labelModes.wire) === 'own';
-  // A foreign pod may reuse a member's address while the fence is down. Only the kernel fallback can then block that
-  // pod, and it needs DSCP marks to do so. Blocking is unnecessary if the app verifies the cluster label itself and no
-  // other ring shares that label. With `whenDown: open`, the kernel blocks nobody, so missing marks cause neither the
-  // `gossip` nor the `new_owner` consequence.
+  // While the fence is down, a foreign pod may reuse a member's address. Only the kernel fallback can then block that
+  // pod, and it needs the DSCP marks on members' gossip to do so. The kernel need not block the pod if the app verifies
+  // the cluster label itself and no other ring shares that label. With `whenDown: open`, the kernel blocks nobody, so
+  // neither `gossip` nor `new_owner` applies.
   const needsKernel = labelModes.takes !== 'own' || situation.isLabelShared === true;
   const applies: Record<MarkLoss, boolean> = {
     gossip: !needsFence && needsKernel && marks.whenDown === undefined,
@@ -62,17 +63,19 @@ export function marksOf(situation: Situation, stage: Stage = situation.stage): M
 }
 
 /**
- * Whether the member's gossip reaches the app. If it does not, the absence of DSCP marks proves nothing, and an outage
- * of the fence would not make things worse.
+ * Whether the member's gossip reaches the app. Fences set a DSCP mark on their gossip, but a missing mark matters only
+ * for such a member. For any other member, a missing mark proves nothing, and an outage of the fence would not make
+ * things worse.
  */
 function reachesApp({ ownMs, unlabelled, admitted }: Evidence, { stage }: Situation): boolean {
   return ownMs > 0 || (unlabelled !== undefined && admitted && stage !== 'enforce');
 }
 
 /**
- * Returns the members that advancing to stage `to` would put at risk. At some stage, the fences start to add a cluster
- * label that the apps do not support. From then on, if a member's DSCP marks do not arrive, gossip with that member
- * stops whenever a fence is down. The result is empty if that risk already exists at the current stage.
+ * Returns the members that would be put at risk by advancing to stage `to`. At a later stage, the fences may add a
+ * cluster label that the apps do not support. The kernel fallback then relies on the DSCP mark that fences set on their
+ * gossip. If a member's gossip arrives without that mark, gossip with that member stops whenever a fence is down. The
+ * result is empty if that risk already exists at the current stage.
  */
 export function exposedByStep(to: Stage, situation: Situation): readonly Evidence[] {
   const isExposed = (marks: Marks | undefined): marks is Marks => marks?.losses.includes('labelled_gossip') === true;

@@ -117,10 +117,10 @@ export function isAtForeignAddress(row: Evidence): boolean {
   return isForeignMember(row) || hasForeignFence(row);
 }
 
-/** The classification in the form that the API and the metrics use. */
+/** Whether a member belongs to this ring, in the form that the API and the metrics use. */
 export interface Belonging {
   readonly belongs: 'own' | 'foreign' | 'unknown';
-  /** The reason, as an escaped sentence. */
+  /** A sentence that gives the reason for `belongs`. Any cluster label in it is escaped for display. */
   readonly evidence: string;
 }
 

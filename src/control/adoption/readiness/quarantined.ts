@@ -16,13 +16,13 @@ export interface QuarantineSources extends Pick<EvidenceSources, 'admission'> {
 }
 
 /**
- * Sets `quarantined` in the evidence for each member that quarantine removes from gossip. It skips a member that may be
- * ours: one that has a fence of our ring, or that sends from an allowed address.
+ * Sets `quarantined` on the row of each member that quarantine removes from gossip. A member is not marked if it may
+ * belong to this ring. That is the case if it has one of this ring's fences, or if it sends from an allowed address.
  */
 export function markQuarantined(evidence: readonly Evidence[], sources: QuarantineSources): readonly Evidence[] {
   const { stripped, members, records, admission } = sources;
-  // If the allowlist matches no alive member, not even our own app, then the allowlist is wrong. Quarantine by that
-  // allowlist would cut off the whole ring.
+  // If the allowlist matches no alive member, not even the local app, then the allowlist is wrong. Quarantine would
+  // then cut off the whole ring, so do not mark any member.
   const rulesFit = members.some((member) => isAliveOrSuspect(member) && member.outside === undefined);
   if (stripped.length === 0 || !rulesFit) return evidence;
   const foreigners = new Set(stripped.map(tupleKey));

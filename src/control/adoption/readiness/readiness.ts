@@ -52,15 +52,15 @@ export const OBJECTION_CODES = [
   'never_seen',
   /** The member sent unlabelled frames within memory.window. */
   'sends_unlabelled',
-  /** The member sent nothing with our cluster label within memory.window. */
+  /** The member sent nothing with this ring's cluster label within `memory.window`. */
   'not_heard',
-  /** The member's fence is at a lower stage, and our stage change would cut that member off. */
+  /** The member's fence is at a lower stage, so advancing the local fence would cut that member off. */
   'fence_behind',
-  /** When lowering our stage: the member's fence is at a stage that would cut us off. */
+  /** The member's fence is at a higher stage, so lowering the local fence's stage would cut the local app off. */
   'fence_ahead',
   /**
-   * When lowering our stage: the member sends our cluster label and has no reachable fence. Its app may therefore
-   * require the label, and drop the unlabelled frames that we would send at the lower stage.
+   * The member sends this ring's cluster label and has no reachable fence, so its app may require the label. If the
+   * local fence's stage were lowered, that app might drop the resulting unlabelled frames.
    */
   'bare_labelled',
   /**
@@ -70,18 +70,18 @@ export const OBJECTION_CODES = [
   'fence_unknown',
   /** Several members share the address, so its traffic cannot be attributed to this member. */
   'ambiguous',
-  /** Whole ring: no full member table has been seen yet. */
+  /** The fence has not seen a full member table yet. This problem concerns the whole ring. */
   'members_unknown',
-  /** Whole ring: the fence has monitored traffic for less than memory.window. */
+  /** The fence has monitored traffic for less than `memory.window`. This problem concerns the whole ring. */
   'window_short',
   /**
-   * Whole ring: the fence's table of peer addresses or its table of members filled up, and entries were evicted within
-   * the last memory.window.
+   * The fence evicted peer addresses or members from a full table within the last `memory.window`. This problem
+   * concerns the whole ring.
    */
   'memory_evicted',
-  /** Whole ring: gossip is encrypted, and the fence has no keys to ping with. */
+  /** Gossip is encrypted, and the fence has no keys to encrypt its pings. This problem concerns the whole ring. */
   'sealed_without_keys',
-  /** Whole ring: DNS has not responded yet. */
+  /** DNS has not responded yet. This problem concerns the whole ring. */
   'dns_unknown',
   /** The label on the app's own frames does not match the settings. */
   'app_label',
@@ -322,8 +322,9 @@ function trafficObjections(to: Stage, situation: Situation): Objection[] {
 }
 
 /**
- * Returns the problems caused by joins through an address that belongs to no member. A join is skipped if its frames
- * were seen within memory.window, because `trafficObjections` already reports those frames.
+ * An app may join through an address that belongs to no member, such as a load balancer's. Returns a problem for each
+ * such join that would be rejected if it were repeated. Omits a join if its frames were seen within `memory.window`,
+ * because `trafficObjections` already reports those frames.
  */
 function joinObjections({ joins = [], rejected }: Situation): Objection[] {
   return joins
@@ -375,8 +376,8 @@ function missingTable(situation: Situation): Objection {
 }
 
 /**
- * Returns the ring-wide problems that block a change to a lower stage. An incomplete member list matters only if our
- * unlabelled frames might reach a member that does not accept them.
+ * Returns the ring-wide problems that block a change to a lower stage. An incomplete member list matters only if the
+ * local fence would then send unlabelled frames, which an unknown member might not accept.
  */
 function stepDownRingObjections(to: Stage, situation: Situation): Objection[] {
   if (to === 'observe' && situation.labelModes.appLabel !== undefined) {
@@ -389,9 +390,9 @@ function stepDownRingObjections(to: Stage, situation: Situation): Objection[] {
 }
 
 /**
- * Returns the dead members that cannot come back at their address. There are two cases. In the first, an alive member
- * of ours now has the address and would receive any ping. In the second, the address is not on the allowlist and
- * another ring's fence responds there.
+ * Returns the dead members whose address has been taken over, so that they cannot return there. There are two cases:
+ * - An alive member of this ring now has the address, and would receive any ping.
+ * - The address is not on the allowlist, and another ring's fence responds there.
  */
 function supersededRows(evidence: readonly Evidence[]): ReadonlySet<Evidence> {
   const aliveEndpoints = new Set(
@@ -443,8 +444,9 @@ function upNotes(
 }
 
 /**
- * Returns a note that says that no DSCP marks arrive from `members`, or an empty list if `members` is empty. The note
- * is shown for the stage change that makes the fences send a cluster label that their apps do not support.
+ * Returns a note that no DSCP marks arrive from `members`, or an empty list if there are no such members. The note
+ * applies if the apps do not support the cluster label. It is shown for the stage change at which the fences start to
+ * add the label.
  */
 export function unmarkedNote(members: readonly Evidence[]): string[] {
   if (members.length === 0) return [];
@@ -474,8 +476,8 @@ function stepUpObjections(to: UpperStage, rows: readonly Evidence[], situation: 
 }
 
 /**
- * Checks whether the stage that the member's fence reported is outdated. It is outdated if our own stage has changed
- * since that report. An outdated report still stops our fence from advancing, but counts only as missing evidence.
+ * Checks whether the member's fence last reported its stage before the local fence changed stage. Such a report is
+ * outdated. It still stops the local fence from advancing, but it does not prove that the member would be cut off.
  */
 function outdatedFence(row: Evidence, situation: Situation): Objection | undefined {
   const { fence } = row;
@@ -525,8 +527,8 @@ function checkAllowlisted(row: Evidence, situation: Situation): Objection | unde
   if (row.admitted || !isMember(row)) return undefined;
   const text =
     "is not on the allowlist: the local fence would reject the member's unlabelled gossip and send the member nothing. This does not apply if the member's own fence confirms that it belongs to this ring";
-  // The fence keeps allowing a member for memory.window after the member last sent our cluster label. So the stage
-  // change does not cut off such a member at once.
+  // After a member sends this ring's cluster label, the fence keeps allowing that member for `memory.window`. So the
+  // stage change does not immediately cut off a member that sent the label recently.
   return objectionTo(row, 'not_admitted', !isWithinWindow(row.ownMs, situation), text);
 }
 
@@ -583,8 +585,9 @@ export function isKnownToDropLabel({ fence }: Evidence, { labelModes }: Pick<Sit
 }
 
 /**
- * A fence at `observe` does not add or strip cluster labels. If its member responds to labelled pings anyway, the app
- * itself supports the label. Our stage change is still blocked, because fences may be at most one stage apart.
+ * Blocks the stage change if the member's fence is still at `observe`, because fences may be at most one stage apart.
+ * Such a fence does not strip cluster labels, but the member can still answer labelled pings if its app supports the
+ * label.
  */
 function checkFenceNotAtObserve(row: Evidence, { nowMs }: Situation): Objection | undefined {
   const { fence } = row;
@@ -630,8 +633,9 @@ function checkSendsLabel(row: Evidence, situation: Situation): Objection | undef
 }
 
 /**
- * A member may have been rolled back or lost its fence, and may then send nothing for a long time. So if the member now
- * drops labelled pings, its earlier labelled frames no longer count as evidence.
+ * A member may stop using the cluster label, for example after a rollback or the loss of its fence. It may then send
+ * nothing for a long time. So if the member now drops labelled pings, its earlier labelled frames no longer count as
+ * evidence.
  */
 function checkStillAcceptsLabel(row: Evidence): Objection | undefined {
   const silent = legsOf(row).map(({ silentSinceMs }) => silentSinceMs);
@@ -718,8 +722,8 @@ function checkStepDown(to: Stage, row: Evidence, situation: Situation): Objectio
 }
 
 /**
- * Checks whether a member blocks lowering our stage, when no fence responds at the member's address. Either the member
- * has no fence, or the fence's admin API is unreachable.
+ * Checks a member at whose address no fence responds. Either the member has no fence, or the fence's admin API is
+ * unreachable. Returns a problem if the member prevents the local fence from changing to a lower stage.
  */
 function checkUnfencedStepDown(row: Evidence, situation: Situation): Objection | undefined {
   const { stage, labelModes, windowMs } = situation;
@@ -743,8 +747,8 @@ function checkUnfencedStepDown(row: Evidence, situation: Situation): Objection |
 }
 
 /**
- * Whether our fence and theirs would drop each other's frames at these stages, even though each allows the other's
- * address.
+ * Whether gossip would be dropped in either direction if the local fence is at stage `ours` and a peer's fence is at
+ * stage `theirs`. Assumes that each fence allows the other's address.
  */
 export function wouldCutOff(ours: Stage, theirs: Stage, { sends, takes, wire }: LabelModes): boolean {
   const weSend = ours === 'observe' ? sends : wireLabelMode(ours, wire);
@@ -771,9 +775,11 @@ export function removable(situation: Situation): Removable {
     return no('another ring may use the same cluster label, and only the fences keep the two apart');
   if (labelModes.takes === 'none') return no('the app does not accept the cluster label itself (app.takes)');
   if (stage !== 'enforce' && labelModes.wire !== 'own') return no(`the fence is at ${stage}, and not at enforce yet`);
-  // Without a fence, the app sends our cluster label and accepts only that label. This is safe under the same
-  // conditions as a change from `accept` to `enforce`, so evaluate that change. The checks normally wait less if every
-  // member has a fence. The other fences may be removed too, so `admitsOnlyPods: false` turns that shortcut off.
+  // Without a fence, the app sends the ring's cluster label and accepts only that label. This is safe under the same
+  // conditions as a change from `accept` to `enforce`, so evaluate that change.
+  //
+  // If every member has a fence, the checks normally accept a shorter period without unlabelled frames. But the other
+  // fences may be removed too, so `admitsOnlyPods: false` makes the checks require the full period.
   const bare = { ...situation, stage: 'accept', rejected: [], joins: [], admitsOnlyPods: false } as const;
   const { against, againstTotal } = readiness('enforce', bare);
   const [first] = against;

@@ -1,6 +1,6 @@
 /**
- * Finds recent traffic of members that the fence would have rejected at `accept` or higher. Such traffic blocks a
- * change to those stages, unless REMEDIES lists no fix for the reason of the rejection. No I/O.
+ * Checks whether the fence would have rejected any of the members' recent traffic at `accept` or higher. Such traffic
+ * blocks a change to those stages, but only if REMEDIES lists a fix for the rejection reason. No I/O.
  *
  * The cluster label can make a datagram larger than the MTU. Such a datagram counts as rejected at the stage `label`,
  * until its fragments are known to arrive. A datagram that is fragmented even without the label blocks nothing. The
@@ -59,7 +59,7 @@ function limitOf(reason: Reason, limits: StreamShieldLimits | undefined): number
   return name === undefined || limits === undefined ? 0 : limits[name];
 }
 
-/** The fix for each reason. Undefined if the rejection does not indicate that a later stage would harm a member. */
+/** The fix for each rejection reason. A reason has a fix only if it shows that a later stage would harm a member. */
 export const REMEDIES: Readonly<Record<Reason, string | undefined>> = {
   label_over_mtu: "shorten the cluster label, lower the app's packet size, raise the MTU, or force the stage change",
   peer_not_admitted: 'add that address to admit.cidrs',
@@ -106,7 +106,9 @@ export const REMEDIES: Readonly<Record<Reason, string | undefined>> = {
   tls_handshake_failed: undefined,
 };
 
-/** The fields that this file uses from the data path's report about one frame. */
+/**
+ * The forwarding code reports each frame that it rejects or would reject. This file uses these fields of the report.
+ */
 export interface RejectedFrameReport {
   readonly peer: { readonly address: string };
   readonly direction: Direction;
@@ -122,9 +124,7 @@ export interface RejectedFrames extends Pick<RejectedFrameReport, 'direction' | 
   readonly address: string;
   readonly count: number;
   readonly lastMs: number;
-  /**
-   * The value of the size limit that the most recent frame exceeded, or 0 if `limitOf` knows no limit for the reason.
-   */
+  /** The size limit that the most recent frame exceeded. It is 0 if the reason has no limit in RELOADABLE_LIMITS. */
   readonly limit: number;
   /** For `label_over_mtu`: the sizes of the largest datagram. */
   readonly sizes?: DatagramSizes;

@@ -40,13 +40,16 @@ export interface RememberSources {
   ownMs(address: string): number;
 }
 
-/** Returns the updated entries, by address. A timestamp only advances when there is new evidence. */
+/**
+ * Combines the stored member data with what the fence knows now, and returns the result by address. A timestamp
+ * advances only when there is new evidence.
+ */
 export function updateRemembered(ring: RememberSources): Map<string, RememberedAddress> {
   const { nowMs, windowMs, before } = ring;
   const members = new Map<string, { readonly name: string; readonly port: number }[]>();
   const certain = new Set<string>();
-  // An app that often restarts in place leaves many old names behind. Only a few names are kept, so alive members come
-  // first.
+  // An app that often restarts at the same address can leave many old member names in gossip. Only MEMBERS_MAX names
+  // are kept for each address, so sort the alive members first.
   const aliveFirst = [...ring.evidence].sort((a, b) => Number(isAliveOrSuspect(b)) - Number(isAliveOrSuspect(a)));
   for (const { address, name, port, state, admitted, foreignLabel } of aliveFirst) {
     // An address from gossip can contain arbitrary bytes, so only addresses in canonical form are stored.

@@ -11,16 +11,13 @@ import type { Evidence, EvidenceSources } from './evidence.ts';
 import { isForeignMember } from './ownership.ts';
 
 /**
- * How long the app must be silent, unless memory.window is shorter. It is four times the probe interval of dskit and of
- * memberlist's WAN profile.
+ * How long the app must exchange no gossip before it counts as a single-member ring. If memory.window is shorter, that
+ * applies instead. The value is four times the probe interval of dskit and of memberlist's WAN profile.
  */
 export const SILENCE_MS = 20_000;
 
 export interface SingleMemberSources extends Pick<EvidenceSources, 'nowMs' | 'windowMs' | 'admission' | 'local'> {
-  /**
-   * The time since which the app is known to be listening and the fence's data path is known to be working. 0 if
-   * unknown.
-   */
+  /** Since this time, the fence has known that the app is listening and that the data path works. 0 if unknown. */
   readonly readySinceMs: number;
   readonly evidence: readonly Evidence[];
   readonly members: readonly Pick<MemberView, 'address' | 'port' | 'state'>[];

@@ -14,7 +14,7 @@ export function spanText(ms: number): string {
   return `${Math.max(1, Math.ceil(ms / SECOND_MS))} s`;
 }
 
-/** The advice for a step that only needs more time. */
+/** Returns the advice for a stage change whose safety check only needs more time, such as "wait about 9 min". */
 export function waitText(waitMs: number): string {
   return `wait about ${spanText(waitMs)}`;
 }
@@ -45,7 +45,7 @@ export function quotedLabel(label: Uint8Array): string {
   return `label "${escapeBytes(label)}"`;
 }
 
-/** The reasons why a member's fence is unknown. Each text is printed after "cannot verify its fence: ". */
+/** The reasons why a member's fence could not be verified. Each text is printed after "cannot verify its fence: ". */
 export const FENCE_PROBLEM_TEXTS = {
   timeout: 'its admin API timed out',
   unreachable: 'its admin API cannot be reached',

@@ -11,9 +11,9 @@ import type { Log } from './log.ts';
  */
 export const GATHER_MS = { quiet: 2_000, max: 30_000 } as const;
 /**
- * Downtime of at least this length is logged as a warning. A fence shows that it is running by renewing a lease in the
- * kernel. While the renewals keep failing, the fence reports downtime every REPORT_EVERY_MS (lease.ts). This value
- * equals that interval.
+ * Downtime of at least this length is logged as a warning. A fence that keeps failing to renew its lease in the kernel
+ * reports its downtime every REPORT_EVERY_MS (lease.ts). This value equals REPORT_EVERY_MS, so those reports are logged
+ * as warnings.
  */
 export const WARN_FROM_MS = 10_000;
 

@@ -46,7 +46,7 @@ export interface LogOptions extends LogSettings {
   readonly peerText?: (fence: string) => PeerText;
   /** The Kubernetes node of a gateway. */
   readonly nodeName?: string;
-  /** Replaces standard output. */
+  /** If set, the log is written here instead of to standard output. */
   readonly destination?: Terminal;
   readonly summaryIntervalMs?: number;
 }
@@ -237,7 +237,10 @@ interface Entry {
 }
 
 interface Sampler {
-  /** Records a rejection. Returns the line to log now, if it is the first of its kind. */
+  /**
+   * Records a rejection. If it is the first rejection for this fence, peer and reason, returns a line to log
+   * immediately.
+   */
   note(fence: string, rejection: Rejection): SampleLine | undefined;
   /**
    * Ends an interval and returns its summaries. If a peer had no rejection during the interval, the sampler forgets the

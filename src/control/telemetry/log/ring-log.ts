@@ -55,8 +55,9 @@ export function warningKey({ kind, name, address, key }: MergeWarning): string {
 type Levels = Pick<Log, 'info' | 'warn' | 'error'>;
 
 /**
- * Logs the findings of all fences in this process. `ringOf` groups the fences by ring. Within a ring, a finding is
- * logged twice: when the first fence reports it, and when the last fence stops reporting it.
+ * Logs the findings of all fences in this process. `ringOf` groups the fences by ring. Several fences of a ring may
+ * report the same finding. The log gets one line when the first fence reports it, and another when the last fence stops
+ * reporting it.
  */
 export function createMergeLog(log: Levels, ringOf = (fence: string) => fence): MergeLog {
   const snapshots = new Map<string, FindingsSnapshot>();
@@ -148,8 +149,8 @@ function logWarnings(log: Levels, fence: string, { shown, more, gone }: Changes<
 }
 
 /**
- * How many peers are logged at a time. If a whole ring is rolled back, the first few members are enough to show the
- * rollback.
+ * How many peers are logged at a time. A rollback can make a whole ring stop sending the cluster label, and the first
+ * few members are enough to show that.
  */
 export const PEER_LINES_MAX = 5;
 /** The minimum time between two lines about one peer. */
@@ -240,8 +241,8 @@ export function createPeerLog(fence: string, words: () => PeerWords, write: Log[
 }
 
 /**
- * Forgets peers that are no longer reported, a minute after they were last logged. If there are too many, it also
- * forgets the oldest entries.
+ * Removes a peer from `logged` if it is not in `current` and was last logged at least a minute ago. If `logged` has too
+ * many entries, this also removes the oldest ones.
  */
 function forget(logged: Map<string, LoggedAt>, current: ReadonlySet<string>, nowMs: number): void {
   for (const [address, { atMs }] of logged) {

@@ -22,14 +22,16 @@ export const OWN_TUPLE_MS = 60 * 60_000;
 export const WARM_UP_MS = 60_000;
 
 /**
- * Large rings exchange member tables less often (util.go `pushPullScale`). So the warm-up continues until the fence has
- * seen a table, up to this multiple of the configured warm-up (`warmUpMs`).
+ * During the warm-up, a fence that has just started learns which members are ours. Large rings exchange member tables
+ * less often (util.go `pushPullScale`), so the warm-up is extended until the fence has seen a table. It lasts at most
+ * this many times `warmUpMs`.
  */
 const WARM_UP_STRETCH = 5;
 
 /**
- * The rows of a member table arrive after its header. So once the header of the first table in our own gossip has
- * arrived, the warm-up continues for at least this long.
+ * During the warm-up, a fence that has just started learns which members are ours. The rows of a member table arrive
+ * after its header. So the warm-up continues for at least this long after the header of the first table in our own
+ * gossip.
  */
 const FIRST_TABLE_MS = 10_000;
 
@@ -54,7 +56,10 @@ interface MergeOptions {
    * `memory.window` do not count.
    */
   provenSince(address: string, sinceMs: number, nowMs: number): boolean;
-  /** Whether the address was confirmed in a way that cannot be spoofed. */
+  /**
+   * Whether the address has sent our ring's gossip over TCP, which cannot be spoofed, or has sent our cluster label
+   * within `memory.window`.
+   */
   isConfirmed(address: string, nowMs: number): boolean;
 }
 
@@ -72,11 +77,12 @@ type Alarm = { -readonly [K in keyof MergeAlarm]: MergeAlarm[K] };
 /**
  * Detects that a member in our gossip belongs to another cluster. Either of two kinds of evidence is enough.
  *
- * The first kind is order: frames with a foreign cluster label mentioned the member before our own gossip did. The
- * fence compares the frames' timestamps, not the order in which it read them. The order proves nothing if the member's
- * address has since sent a frame with our label. It also proves nothing if the other cluster already knew our members,
- * because the member may then be a new member of ours (InformedClusters). A fence that has just started does not know
- * the order. To avoid false alarms, it treats every member in our own gossip as ours during the warm-up.
+ * The first kind is timing: frames with a foreign cluster label mentioned the member before our own gossip did. The
+ * fence compares the frames' timestamps, not the order in which it read them. Timing proves nothing if the member's
+ * address has since sent a frame with our label. If the other cluster already knew our members, it may simply have
+ * been the first to hear of a new member of ours. Its mention must then be more than PROPAGATION_MS earlier than ours
+ * (InformedClusters). A fence that has just started cannot know which cluster mentioned a member first. To avoid false
+ * alarms, it ignores timing while it is still learning which members are ours (WARM_UP_MS).
  *
  * The second kind is direct proof, which comes in two forms (foreign-members.ts). The member may respond to a ping for
  * its name, at an address that sends frames with a foreign label. Or the member's fence may report that the member
@@ -195,14 +201,14 @@ export class MergeWatch {
     this.#changes++;
   }
 
-  /** Whether a member that was mentioned under a foreign label belongs to that cluster. `key` is its tupleKey. */
+  /** Whether a member belongs to the other cluster that has gossiped about it. `key` is the member's tupleKey. */
   belongsToOtherCluster(key: string, sighting: KeptSighting, nowMs: number): boolean {
     return (sighting.proof !== undefined || this.#own.get(key)?.own !== true) && !this.#provenOwn(sighting, nowMs);
   }
 
   /**
-   * Returns the label of a member's cluster. Returns undefined if the member is ours, or was never mentioned under a
-   * foreign label.
+   * Returns the cluster label of a foreign member. Returns undefined if the member is ours, or if no frame with a
+   * foreign cluster label has mentioned it.
    */
   foreignLabel(key: string, nowMs: number): Uint8Array | undefined {
     const sighting = this.#foreign.get(key);
@@ -247,8 +253,9 @@ export class MergeWatch {
   }
 
   #accuse(key: string, own: OwnTuple, sighting: KeptSighting): void {
-    // The member may already have an alarm, even if our own gossip stopped mentioning it and its entry in #own expired.
-    // An alarm lasts until the member's entry in #foreign has expired too, and #foreign keeps entries for longer.
+    // The member may already have an alarm, even if our own gossip stopped mentioning it long ago. An alarm lasts until
+    // the member has expired from both the table of our gossip (`#own`) and the table of foreign gossip (`#foreign`).
+    // `#foreign` keeps its entries for longer.
     const standing = this.#alarms.get(key);
     if (own.own || standing === undefined) this.#changes++;
     own.own = false;
@@ -266,8 +273,8 @@ export class MergeWatch {
 }
 
 /**
- * All of our members learn of a new member within this time. Even in a ring of a thousand members, member tables are
- * exchanged every three minutes.
+ * All of our members learn of a new member within this time. It is longer than the push/pull interval of a ring with a
+ * thousand members, which is three minutes.
  */
 export const PROPAGATION_MS = 5 * 60_000;
 
@@ -290,7 +297,7 @@ class InformedClusters {
   /** The time at which LABELS_MAX was exceeded. From then on, every cluster is assumed to know our members. */
   #allSinceMs = Number.POSITIVE_INFINITY;
 
-  /** Records that a frame with `label` mentions a member of ours. */
+  /** Records that the cluster with the cluster label `label` has gossiped about one of our members. */
   note(label: Uint8Array, atMs: number): void {
     const key = keyOf(label);
     const known = this.#labels.get(key) ?? { sinceMs: atMs, lastMs: atMs };
@@ -301,7 +308,8 @@ class InformedClusters {
   }
 
   /**
-   * Whether a member that was first mentioned under `label` at `firstMs` may still be a new member of ours at `nowMs`.
+   * Whether a member may still be a new member of ours at `nowMs`, although another cluster mentioned it first. `label`
+   * is that cluster's label, and `firstMs` is the time of its first mention.
    */
   mayBeNewcomer(label: Uint8Array, firstMs: number, nowMs: number): boolean {
     if (nowMs - firstMs > PROPAGATION_MS) return false;

@@ -82,9 +82,10 @@ export class ForeignMembers {
   }
 
   /**
-   * Returns the suspects. An alive member is a suspect if its address has sent only a foreign label since gossip listed
-   * the member at that address. This is not yet proof: a member of ours may have died, and its address may have been
-   * reused before gossip noticed. The fence must therefore ping each suspect by name (address-owners.ts).
+   * Returns the alive members that may be foreign. A member is a suspect if, since gossip listed it at its current
+   * address, that address has sent only a foreign cluster label. This is not yet proof. One of our members may have
+   * died, and its address may have been reused before gossip noticed. The fence must therefore ping each suspect by
+   * name (address-owners.ts).
    */
   suspects(nowMs: number): readonly Suspect[] {
     if (this.#labels.size === 0) return [];
@@ -108,8 +109,9 @@ export class ForeignMembers {
   }
 
   /**
-   * Call this when a member from `suspects()` responds to a ping for its name. The response proves that this member
-   * sent the foreign cluster label that came from its address.
+   * Call this when a member from `suspects()` responds to a ping that names it. A foreign cluster label came from the
+   * member's address. The response shows that the member is still at that address, which proves that the member sent
+   * the label.
    */
   answered(suspect: Tuple, nowMs: number): void {
     const key = tupleKey(suspect);

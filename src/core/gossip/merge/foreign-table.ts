@@ -8,7 +8,10 @@ import { type FrameSource, isFromPeer, NAME_MAX_CHARS, type Tuple, tupleKey } fr
  */
 export const FOREIGN_TUPLE_MS = 2 * 60 * 60_000;
 
-/** The fraction of the table for members that were mentioned only in packets. */
+/**
+ * The fraction of the table that holds members mentioned only in packets. The rest holds members mentioned on TCP
+ * connections.
+ */
 const PACKET_SHARE = 1 / 4;
 
 /**

@@ -76,10 +76,10 @@ export const NO_OTHER_PODS: OtherPods = {
   looksForeign: never,
 };
 
-/** Returns when the address last sent our label, or 0 if never. */
+/** Returns the time at which the address last sent our cluster label, or 0 if it never has. */
 type OwnLabelMs = (address: string) => number;
 
-/** Returns a view that reflects later changes to the directory. */
+/** Returns one fence's view of the pods of other rings. The view is live: it reflects later changes to `directory`. */
 export function otherPodsOf(directory: PodDirectory, scope: PodScope, ownLabelMs: OwnLabelMs): OtherPods {
   const { ring, isObserving, cidrs } = scope;
   const { admits: isInCidrs } = createAdmission({ ...NO_ADMISSION_RULES, cidrs, byListing: true });
@@ -93,9 +93,9 @@ export function otherPodsOf(directory: PodDirectory, scope: PodScope, ownLabelMs
   const placesOf = (name: string): { readonly address: string; readonly isExempt: boolean }[] => {
     const pods = directory.named(name);
     const ours = pods.filter(({ rings }) => rings.includes(ring));
-    // Two Helm releases of one chart have pods with the same names, and the other release's pod may take over an
-    // address from our pod. A hash ring instance with that name and address may then still be ours. So ignore every
-    // address of our own pods that have this name.
+    // Two Helm releases of one chart have pods with the same names. Suppose that both have an `ingester-0`, and the
+    // other release's pod takes over the address of ours. A hash ring instance with that name and address may then
+    // still be ours. So ignore every address of our own pods that have this name.
     const doubted = ours.flatMap(({ addresses }) => addresses.map(({ address }) => address));
     return pods
       .filter((pod) => directory.isOutside(ring, pod) && pod.listing !== 'unlisted' && (pod.isSelected || !isObserving))
@@ -105,8 +105,9 @@ export function otherPodsOf(directory: PodDirectory, scope: PodScope, ownLabelMs
         // earlier came from the previous owner of the address.
         const looksOurs = isListed(address) || ownLabelMs(address) > sinceMs;
         // A member is normally not stripped if its address looks like ours: DNS or the API server lists the address for
-        // our ring, or the address sends our cluster label. The exception is an address that one of our pods has under
-        // a different name. The address then looks like ours because of that pod, not because of the member.
+        // our ring, or the address sends our cluster label. But suppose that one of our pods has the address, and none
+        // of our pods has the member's name. The address then looks like ours because of that pod, so it is no reason
+        // to keep the member.
         const isExplained = ours.length === 0 && directory.hasAddress(ring, address);
         return { address, isExempt: isInCidrs(address) || (looksOurs && !isExplained) };
       });

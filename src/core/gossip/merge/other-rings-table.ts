@@ -12,9 +12,9 @@ interface HeardTable extends Pick<FrameSource, 'peer' | 'atMs'> {
 
 /**
  * Call this when our app has connected to `peer` and received its member table. If the table belongs to another ring,
- * returns the table's members that violate the identity rules. They are reported as a suspected merge immediately,
- * without the grace period (`admit.grace`). `members` holds all members in our gossip. It excludes our app, because the
- * other ring may already know our app.
+ * this function returns the members in it that violate the identity rules. Those members are reported as a suspected
+ * merge immediately, without the grace period (`admit.grace`). `members` must hold every member in our gossip except
+ * our app, because the other ring may already know our app.
  *
  * If the table may be ours, the result is empty and the grace period applies. That happens in these cases:
  * - Gossip packets mentioned the other ring's members before its first full table arrived.
@@ -38,15 +38,15 @@ export function foreignMembersInTable(
   if (foreigners.length === 0 || rows.length < 2) return [];
   const first = firstAtEndpoints(members);
   const isFirst = (member: Member) => first.get(endpointOfMember(member)) === member;
-  // Whether a member counts as ours. Its address must be on the allowlist. If another member had the address before,
-  // that is not enough, because DNS may still list the address for the dead member. However, our own apps can also
-  // restart at the same address under a new name. So the new member does count as ours after REAPED_MS, when member
-  // tables no longer list the old one.
+  // Whether a member counts as ours. Its address must be on the allowlist. But if the member took over the address from
+  // a dead member, the allowlist proves nothing, because DNS may still list the address for the dead one. Such a member
+  // may still be ours, because our own apps can restart at the same address under a new name. So it counts as ours
+  // after REAPED_MS, when member tables no longer list the dead member.
   const isOurs = (member: Member) => member.admitted && (isFirst(member) || atMs - member.addressSinceMs > REAPED_MS);
   if (rows.some(isOurs) || !foreigners.some(isFirst)) return [];
-  // Require that our app dialled the address of an established member of ours. Otherwise the table may come from new
-  // members of ours that know only our app so far. The established member would have listed our other members, so a
-  // table without them comes from another ring.
+  // A table without our other members may come from new members of ours that know only our app so far. An established
+  // member of ours, however, would have listed the others. So continue only if our app dialled the address of an
+  // established member.
   const dialled = first.get(endpointKey(peer.address, peer.port));
   if (dialled === undefined || !isOurs(dialled)) return [];
   const endpoints = new Set(rows.map(endpointOfMember));

@@ -29,10 +29,10 @@ export interface DirectoryPod extends PodName {
    */
   readonly listing: 'placed' | 'pending' | 'unlisted';
   /**
-   * The pod's latest address and its previous address. The previous one matters after a node reboots: the pod's ring
-   * still lists the pod's member and dskit instance there, but one of our pods often has that address by then. Older
-   * addresses are not kept, so quarantine does not remove a foreign member at such an address. That member stays until
-   * the app declares it dead.
+   * The pod's latest address and its previous address. The previous one matters after a node reboots. Suppose that the
+   * pod belongs to another ring. That ring still lists the pod's member and dskit instance at the previous address, but
+   * one of our pods often has that address by then. Older addresses are not kept, so quarantine does not remove a
+   * foreign member at an older address. That member stays until the app declares it dead.
    */
   readonly addresses: readonly PodAddress[];
 }
@@ -40,7 +40,7 @@ export interface DirectoryPod extends PodName {
 export interface PodAddress {
   readonly address: string;
   readonly isPrevious: boolean;
-  /** Since when the pod has been listed with this address. */
+  /** The time at which the pod was first listed with this address. */
   readonly sinceMs: number;
 }
 

@@ -42,7 +42,7 @@ interface QuarantinedPacket {
   readonly packet: Uint8Array | undefined;
   /** The number of foreign members' alive entries and dskit instances that were removed. */
   readonly stripped: number;
-  /** The number of removed messages that `stripped` does not count. */
+  /** The number of other messages that quarantine removed. These are not included in `stripped`. */
   readonly dropped: number;
 }
 
@@ -57,8 +57,9 @@ const UNTOUCHED: ReadonlySet<number | undefined> = new Set([MESSAGE_TYPE.ackResp
 
 /**
  * The message types that must not reach a pod that has taken over a member's address. Alive and user messages would
- * reveal our ring to that pod. An indirect ping does not name its receiver, so the pod would obey it: it would ping one
- * of our members and reply to the sender, and both packets would carry the broadcasts of the pod's own ring into ours.
+ * reveal our ring to that pod. An indirect ping does not name its receiver, so the pod would obey it. The pod would
+ * ping one of our members, and reply to the sender. Both of those packets would carry broadcasts from the pod's ring
+ * into ours.
  */
 export const FOR_MEMBERS_ONLY: ReadonlySet<number | undefined> = new Set([
   MESSAGE_TYPE.alive,
@@ -67,8 +68,8 @@ export const FOR_MEMBERS_ONLY: ReadonlySet<number | undefined> = new Set([
 ]);
 
 /**
- * Which messages of a packet to keep. `broadcasts` keeps only the types in FOR_MEMBERS_ONLY. `vital` keeps only the
- * other types, such as pings, acks, and suspect and dead messages.
+ * Which messages of a packet to keep. `broadcasts` keeps only alive messages, user messages and indirect pings
+ * (FOR_MEMBERS_ONLY). `vital` keeps only the other types, such as pings, acks, and suspect and dead messages.
  */
 export type PacketPart = 'all' | 'vital' | 'broadcasts';
 
@@ -149,9 +150,9 @@ interface QuarantinedStream {
    * member.
    */
   readonly message: Uint8Array | undefined;
-  /** The number of foreign members' alive rows and dskit instances that were removed. */
+  /** The number of foreign entries that were removed: alive members in the member list, and dskit instances. */
   readonly stripped: number;
-  /** The number of removed rows and probes that `stripped` does not count. */
+  /** The number of pings and other member list rows that were removed. These are not included in `stripped`. */
   readonly dropped: number;
 }
 
@@ -186,8 +187,8 @@ function quarantinePing(message: Uint8Array, plain: Uint8Array, set: QuarantineS
 }
 
 /**
- * The position of a row that quarantine may remove: either a row that reports one of our members as suspect, dead or
- * left, or a foreign member's alive row.
+ * The position of a row in a push/pull's member list that quarantine may remove. The row either reports one of our
+ * members as suspect, dead or left, or reports a foreign member as alive.
  */
 interface RowAt {
   readonly at: number;
@@ -196,8 +197,8 @@ interface RowAt {
 }
 
 /**
- * Filters a push/pull. Returns undefined if nothing was removed, or if the message is incomplete. The remaining rows
- * keep their exact bytes.
+ * Applies quarantine to a push/pull. Returns undefined if nothing was removed, or if the message is incomplete. The
+ * remaining rows of its member list keep their exact bytes.
  */
 function strippedTable(plain: Uint8Array, set: QuarantineSet, source: FrameSource) {
   const read = decodeStruct(plain, 1, PUSH_PULL_HEADER);
@@ -235,7 +236,7 @@ function strippedTable(plain: Uint8Array, set: QuarantineSet, source: FrameSourc
 
 const LENGTH_BYTES = 4;
 
-/** The state shared by all dskit pairs of one frame. */
+/** The state that is shared while quarantine filters the dskit key-value pairs of one packet or stream. */
 interface KvWork {
   readonly set: QuarantineSet;
   readonly way: FrameWay;
@@ -246,10 +247,12 @@ interface KvWork {
 }
 
 /**
- * Returns a dskit pair without the foreign instances. Returns the same object if there were none, or if dskit could not
- * parse the pair. A pair that goes to our app also gets a LEFT tombstone for each foreign instance that the app has.
- * The tombstone carries the timestamp of the instance's own last heartbeat, so a wrong wall clock on this node does not
- * affect it.
+ * Removes the foreign instances from a dskit key-value pair that holds a hash ring. Returns the same object if nothing
+ * changed, or if dskit could not parse the pair.
+ *
+ * If the pair is going to our app, this function also adds a LEFT tombstone for each foreign instance that the app
+ * already lists. The tombstone carries the timestamp of the instance's own last heartbeat, so a wrong wall clock on
+ * this node does not affect it.
  *
  * Partition rings are never changed. Their owners have no address, and two clusters can use the same owner IDs and
  * partition numbers, so removing an entry could remove one of ours.
@@ -275,15 +278,15 @@ function quarantinePair(bytes: Uint8Array, work: KvWork): Uint8Array {
   const held = byPeer ? set.held(pair.value.key) : [];
   if (left === undefined || stripped + held.length === 0) return bytes;
   work.stripped += stripped + held.length;
-  // If an ID is repeated, dskit uses the last entry. The tombstones come first, so an instance of ours with the same ID
-  // overrides a tombstone.
+  // If an instance ID appears twice, dskit uses the last entry. So put the tombstones first: if one of our instances
+  // has the same ID as a tombstone, our instance wins.
   const value = encodeSnappy(Buffer.concat([...held.map(encodeTombstone), left]));
   return encodeKvPair({ ...pair.value, value });
 }
 
 /**
- * Applies quarantine to a push/pull's user state, which is a sequence of `len32 pair`. Everything from the first
- * incomplete pair onwards is left unchanged.
+ * Applies quarantine to a push/pull's user state. The state is a sequence of dskit key-value pairs, each preceded by
+ * its 32-bit length. Everything from the first incomplete pair onwards is left unchanged.
  */
 function quarantineState(state: Uint8Array, work: KvWork): Uint8Array {
   const view = new DataView(state.buffer, state.byteOffset, state.length);

@@ -42,9 +42,12 @@ interface HeldInstance {
   readonly timestamp: number;
 }
 
-/** Which members quarantine strips. */
+/** Defines which members are stripped from gossip by quarantine. */
 export interface QuarantineScope {
-  /** Whether to strip every member that gossip or the identity rules show to be foreign (`quarantine: true`). */
+  /**
+   * Set by `quarantine: true`. If true, quarantine strips every member that gossip shows to be foreign. It also strips
+   * members whose name or address is not allowed (IdentityRules).
+   */
   readonly byGossip: boolean;
   /** The pods of other rings. Quarantine always strips the members that run in these pods. */
   readonly pods: OtherPods;
@@ -55,19 +58,20 @@ export interface QuarantineScope {
    */
   readonly passingNames?: readonly string[] | undefined;
   /**
-   * The fence tells its app that these members have left (identity/foreign-removal.ts). They run in other rings' pods.
-   * The array is replaced only when its content changes.
+   * Members that run in other rings' pods, and that the fence reports to its app as having left
+   * (identity/foreign-removal.ts). The array is replaced only when its content changes.
    */
   readonly declaredLeft?: readonly string[] | undefined;
 }
 
 /** The rules of quarantine. They are structured-clone safe, so that they can be sent to the threads that apply them. */
 export interface QuarantineRules {
-  /** Members that belong to another cluster, or violate the identity rules. */
+  /** Members that belong to another cluster, or whose name or address is not allowed by `identity`. */
   readonly foreign: readonly Tuple[];
   /**
-   * Members of ours that look foreign but must not be stripped. Such a member either shares a name or an address with a
-   * foreign member, or violates the identity rules but has sent our label.
+   * Members of ours that look foreign but must not be stripped. There are two kinds. Some share a name or an address
+   * with a foreign member. Others have a name or an address that `identity` does not allow, but have sent our cluster
+   * label.
    */
   readonly own: readonly Tuple[];
   /** A member that violates these rules is also foreign. */
@@ -278,12 +282,13 @@ export class TableWriter {
     if (this.#showsOwnWriter) return;
     const { peer, answer } = this.#source;
     const isAlive = State === NODE_STATE.alive;
-    // If the peer dialled, its source port does not identify it.
+    // If the peer opened the connection, its source port is not its gossip port. So compare ports only in a response.
     const isAtPeer = addressText(Addr) === peer.address && (!answer || Port === peer.port);
-    // If the peer opened the connection, NAT may hide its address, so any alive row may describe the writer. In a
-    // response, only the row at the peer's address counts. This matters when a restarted app joins through a load
-    // balancer. If the fence mistook that response for a foreign member's, it would remove the row that reports the app
-    // as dead. The app must see that row in order to refute it.
+    // This row may describe the member that wrote the table. If the peer opened the connection, NAT may hide its
+    // address, so any alive row could be the writer's. If the table is a response, only the row at the peer's address
+    // can be the writer's. This matters when a restarted app joins through a load balancer. If the fence wrongly
+    // decided that a foreign member wrote the response, it would remove the row that reports the app as dead. The app
+    // must see that row in order to refute it.
     const mayBeWriter = isAtPeer || (isAlive && !answer);
     if (this.#set.foreignAlive(Name, Addr, Port)) this.#showsForeignWriter ||= mayBeWriter;
     else this.#showsOwnWriter = isAlive && isAtPeer;
@@ -319,16 +324,17 @@ const RULES_AGE_MS = 1_000;
 const CHANGED_AGE_MS = 100;
 
 /**
- * The quarantine rules stay cached one millisecond longer for every TUPLES_PER_MS foreign members. Rebuilding the rules
- * costs two or three microseconds per member, so the thread spends about 5% of its time on rebuilds.
+ * CHANGED_AGE_MS is extended by one millisecond for every TUPLES_PER_MS foreign members. Rebuilding the quarantine
+ * rules costs two or three microseconds per member, so the thread spends about 5% of its time on rebuilds.
  */
 const TUPLES_PER_MS = 20;
 
 type Tuples = ReadonlyMap<string, Tuple>;
 
 /**
- * Returns the rules on members' names and addresses that quarantine may act on. The result leaves out DNS. DNS lags
- * behind the ring and lists only ready members, so relying on it would strip our own members.
+ * Returns the name patterns and CIDRs that quarantine checks members against. The result leaves out the addresses from
+ * DNS. DNS lags behind the ring and lists only ready members, so relying on it would strip our own members. If `dns` is
+ * set, the result leaves out the CIDRs too.
  */
 function strippingRules({ cidrs, names, dns }: IdentityRules): IdentityRules {
   return { cidrs: dns === undefined ? cidrs : [], names };

@@ -15,7 +15,9 @@ export const PART_RINGS_TEXT =
 
 const MESSAGES = { alive: 'an alive message', frame: 'a message' } as const;
 
-/** The port is 0 if it is unknown, which can happen when the peer dialled us. */
+/**
+ * Formats a peer's address and port. Omits the port if it is unknown (0), which can happen when the peer dialled us.
+ */
 function peerText(peer: Mention['peer']): string {
   return peer.port === 0 ? peer.address : formatEndpoint(peer);
 }
@@ -61,8 +63,8 @@ export function warningText(warning: MergeWarning): string {
 }
 
 /**
- * Returns text such as `: /ingester/ring (Tempo, Mimir, Cortex) or /ring (Loki, Pyroscope)`, or an empty string for an
- * unknown key.
+ * Lists the HTTP paths of the pages that show the hash ring with the KV key `key`. An example is `: /ingester/ring
+ * (Tempo, Mimir, Cortex) or /ring (Loki, Pyroscope)`. Returns an empty string for an unknown key.
  */
 function pagesText(key: string): string {
   const rows = hashRingRows(key);

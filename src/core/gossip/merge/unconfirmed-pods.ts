@@ -1,8 +1,9 @@
 /**
- * Tracks unconfirmed members and dskit instances. Such an entry has the name of another ring's pod, but the API server
- * does not list the entry's address for that pod. Usually the pod has just started, and gossip is faster than the API
- * server. However, the entry may also be a member of ours outside the Kubernetes cluster. Quarantine therefore strips
- * the entry only while the API server may still catch up, and never after the app has learned of the entry.
+ * Tracks unconfirmed members and dskit instances. A member or instance is unconfirmed if it has the name of another
+ * ring's pod, but an address that the API server does not list for that pod. Usually the pod has just started, and
+ * gossip is faster than the API server. However, the name may also belong to one of our members outside the Kubernetes
+ * cluster. Quarantine therefore removes the name from gossip for at most CONFIRM_WITHIN_MS, and stops once our app
+ * knows the name.
  */
 import { BoundedTable } from '../bounded.ts';
 import { instanceIds } from '../gossip.ts';
@@ -11,12 +12,12 @@ import { NO_OTHER_PODS, type OtherPods } from './other-pods.ts';
 /**
  * A gossip entry may have the name of another ring's pod, but an address that the API server does not list for that
  * pod. Quarantine strips such an entry for this long, to let the API server catch up. The entry may turn out to be
- * ours, so the wait is only half the time after which a dskit instance counts as unhealthy.
+ * ours, so the wait must be short. dskit treats an instance as unhealthy after twice this time.
  */
 export const CONFIRM_WITHIN_MS = 30_000;
 /**
- * If gossip does not repeat a name for this long, the name is forgotten. If it reappears, quarantine strips it again
- * while waiting for the API server to confirm its address.
+ * How long the fence remembers an unconfirmed member or instance after gossip last mentioned it. If it reappears later,
+ * quarantine strips it again while waiting for the API server to confirm its address.
  */
 export const FORGET_AFTER_MS = 60 * 60_000;
 /** The maximum number of tracked names. It equals the maximum number of members in a ring. */

@@ -18,8 +18,8 @@ import { unusedKeys } from '../unused-keys.ts';
 export interface MergeWarning {
   readonly kind: 'member' | 'instance' | 'instance_without_member';
   /**
-   * Whether the member or instance violates the allowlist by its address or by its name. Undefined for an instance
-   * without a member.
+   * Which property of the member or instance violates the allowlist: its address or its name. Undefined if `kind` is
+   * `instance_without_member`.
    */
   readonly outside: Outside | undefined;
   /** The names of the settings that list the allowed addresses, such as "admit.dns". */
@@ -41,7 +41,8 @@ export interface MergeWarning {
 
 interface WarningOptions {
   /**
-   * The allowlist rules that the members and instances were checked against. Their `outside` fields hold the results.
+   * The allowlist rules that the members and instances were checked against. Each member or instance holds its result
+   * in its `outside` field.
    */
   readonly identity: IdentityRules;
   /** The current wall clock time, for comparison with heartbeats. */

@@ -237,7 +237,8 @@ function skipLong({ kind, isAddedLater }: ScanField, bytes: Uint8Array, at: numb
     const next = skipKey(bytes, at, end);
     return next === SCAN.invalid && isAddedLater ? skipValue(bytes, at, end) : next;
   }
-  // This function is never called for a valid number or boolean, because the first byte determines its size.
+  // Numbers and booleans need no check here. The first byte of a valid one determines its size, so skipField has
+  // already handled it.
   const isOfKind = kind === 'bytes' && (isRaw(byte) || isList(byte));
   return isAddedLater || isOfKind ? skipValue(bytes, at, end) : SCAN.invalid;
 }
@@ -314,9 +315,10 @@ function slotOf(length: number, last: number): number {
 
 /**
  * Prepares `schema` for scanning. A scan visits only the fields in `watched`, or all fields if `watched` is omitted.
- * The oldest memberlist releases lack the Source* fields, which were added in v0.2.0. Those are exactly the schema's
- * `omitEmpty` fields, so each `omitEmpty` field is marked `isAddedLater`. Throws a RangeError if the schema does not
- * fit into a ScanPlan, which is a programming error.
+ * Throws a RangeError if the schema does not fit into a ScanPlan, which is a programming error.
+ *
+ * memberlist v0.2.0 added the Source* fields, such as SourceAddr. They are also the only fields that a schema lists in
+ * `omitEmpty`. So this function uses `omitEmpty` to set `isAddedLater`.
  */
 export function scanPlan({ fields, omitEmpty }: Schema, watched?: ReadonlySet<string>): ScanPlan {
   const names = Object.keys(fields);

@@ -24,7 +24,7 @@ export type FieldKind = 'u8' | 'u16' | 'u32' | 'int' | 'bool' | 'bytes' | 'text'
 export interface Schema {
   readonly fields: Readonly<Record<string, FieldKind>>;
   readonly omitEmpty?: ReadonlySet<string>;
-  /** If set, decodeStruct adds this constant to the decoded object, in a property called `type`. */
+  /** A constant that decodeStruct stores in the `type` property of each decoded object. Optional. */
   readonly type?: string;
 }
 
@@ -97,7 +97,7 @@ function fail(reason: CodecReason, at: number): typeof FAILED {
   return FAILED;
 }
 
-/** Reads the head at `at` into `head`; returns its family, or FAILED. */
+/** Reads the header of the value at `at` into `head`. Returns the kind of value (FAMILY), or FAILED. */
 function family(bytes: Uint8Array, at: number): number {
   const found = readHead(bytes, at, head);
   return found === FAMILY.failed ? fail(head.reason, head.at) : found;
@@ -230,8 +230,8 @@ export function decodeStruct<S extends Schema>(bytes: Uint8Array, at: number, sc
 }
 
 /**
- * Each msgpack value starts with a head, which gives its kind. These are the kinds, for both the old and the new
- * msgpack spec.
+ * The kinds of value in both the old and the new msgpack spec. Each value starts with a header (its "head"), which
+ * gives its kind.
  */
 export const FAMILY = { failed: 0, int: 1, bool: 2, nil: 3, raw: 4, array: 5, map: 6, other: 7 } as const;
 type Family = (typeof FAMILY)[keyof typeof FAMILY];
@@ -243,17 +243,17 @@ export interface Head {
    * 2^53 are rounded.
    */
   value: number;
-  /** Offset after the head. */
+  /** The offset of the first byte after the value's header. */
   next: number;
   /** If readHead failed, the reason. `at` is then the offset of the failure. */
   reason: CodecReason;
   at: number;
 }
 
-/** The width in bytes of the number that follows each format byte 0xc4..0xdf. 0 if the head is only the format byte. */
+/** The width in bytes of the number that follows each format byte 0xc4..0xdf. 0 if no number follows. */
 const WIDTHS = [1, 2, 4, 1, 2, 4, 4, 8, 1, 2, 4, 8, 1, 2, 4, 8, 0, 0, 0, 0, 0, 1, 2, 4, 2, 4, 2, 4] as const;
 
-/** Reads the head at `at` into `head`. Never throws. */
+/** Reads the header of the msgpack value at `at` into `head`. Never throws. */
 export function readHead(bytes: Uint8Array, at: number, head: Head): Family {
   const byte = bytes[at];
   if (byte === undefined) return failHead(head, 'truncated', at + 1);
@@ -291,8 +291,8 @@ function readUnsigned(bytes: Uint8Array, at: number, width: number): number {
 }
 
 /**
- * Interprets `value` as two's complement. An eight-byte number is read again in halves, because its unsigned value may
- * have been rounded.
+ * Interprets `value` as two's complement. An eight-byte `value` may have been rounded to fit a double, so this function
+ * reads its bytes again as two 32-bit halves.
  */
 function signed(value: number, bytes: Uint8Array, at: number, width: number): number {
   if (width === 8) return (readUnsigned(bytes, at, 4) | 0) * 2 ** 32 + readUnsigned(bytes, at + 4, 4);

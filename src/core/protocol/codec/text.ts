@@ -43,8 +43,8 @@ export function encodeText(text: string): Uint8Array {
 }
 
 /**
- * How many bytes of a cluster label are shown. This is enough to tell clusters apart, and each escaped byte takes four
- * characters.
+ * How many bytes of a cluster label are shown. This is enough to tell clusters apart. The text can be four times as
+ * long, because an escaped byte takes four characters.
  */
 const SHOWN_LABEL_BYTES = 64;
 
@@ -75,7 +75,8 @@ const NEEDS_NO_ESCAPE = /^[ !#-[\]-~]*$/;
 /** Like escapeBytes, for text from decodeText. */
 export function escapeText(text: string, maxBytes: number = SHOWN_TEXT_BYTES): string {
   if (text.length <= maxBytes && NEEDS_NO_ESCAPE.test(text)) return text;
-  // A character is at least one byte, so long text can be cut before it is copied.
+  // Truncate long text before encoding it, to avoid copying all of it. Each character takes at least one byte, so this
+  // removes nothing that would be shown.
   return escapeBytes(encodeText(text.length > maxBytes ? text.slice(0, maxBytes + 1) : text), maxBytes);
 }
 

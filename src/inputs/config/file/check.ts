@@ -17,7 +17,7 @@ import { unknownKeyAdvice } from './unknown-keys.ts';
  */
 const RESPELL_ROUNDS = 2;
 
-/** Only this many problems get advice on how to fix them. Fewer problems than this are ever displayed. */
+/** Only the first ADVISED_MAX problems get advice on how to fix them. That covers every problem that is displayed. */
 const ADVISED_MAX = 200;
 
 /**
@@ -33,7 +33,10 @@ export function checkValues(values: unknown, written: unknown): ConfigFile | Pro
   }
 }
 
-/** Converts each rejected value to the schema's notation, in place. Returns whether any value changed. */
+/**
+ * Rewrites each rejected value, in place, in the form that the schema expects (spelling.ts). Returns whether any value
+ * changed.
+ */
 function respellAll(values: unknown, written: unknown, issues: readonly z.core.$ZodIssue[]): boolean {
   let changed = false;
   for (const path of issues.map(pathOf)) {

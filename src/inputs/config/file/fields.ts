@@ -14,8 +14,8 @@ export interface Field {
 }
 
 /**
- * The JSON Schema of the whole configuration file. It is built on first use, because loading a file does not need it if
- * the file is valid as written.
+ * The JSON Schema of the whole configuration file. The schema is built on first use, because it is not needed to load a
+ * file that is valid as written.
  */
 let root: Field | undefined;
 

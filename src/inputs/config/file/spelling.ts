@@ -6,13 +6,13 @@ import type { Path } from '../problem.ts';
 import { DURATION_PATTERN } from '../units.ts';
 import { fieldAt, isEndpoint } from './fields.ts';
 
-/** Longer strings are never converted. */
+/** A string that is longer than this is never converted to the schema's notation. */
 const TEXT_MAX_CHARACTERS = 4_096;
 
 /**
- * If a setting takes a mapping but has no value, it is normally converted to an empty mapping. These settings are not,
- * because here an empty mapping may allow every peer or fence every pod. A template that renders nothing must not have
- * that effect.
+ * If a setting takes a mapping but has no value, it is normally converted to an empty mapping. The settings in this
+ * list are exceptions, because their empty mapping may allow every peer or fence every pod. A template that renders
+ * nothing must not have that effect.
  */
 const NEVER_IMPLIED: readonly unknown[] = ['admit', 'pods', 'gateway', 'encryption'];
 

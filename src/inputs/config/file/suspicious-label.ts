@@ -55,7 +55,10 @@ const STRAY: readonly (readonly [RegExp, string, string])[] = [
   [/\ufffd+/g, 'bytes that are not UTF-8', MISSING],
 ];
 
-/** A gateway should take these variables from each pod, not from its own environment. */
+/**
+ * Maps environment variables to the placeholders that a gateway should use instead. A placeholder takes its value from
+ * each pod, whereas a variable takes it from the gateway's own environment.
+ */
 const OF_POD: Env = { NAMESPACE: '{namespace}', POD_NAMESPACE: '{namespace}', RELEASE: '{app.kubernetes.io/instance}' };
 
 interface Inquiry {
@@ -109,8 +112,8 @@ function unnest(written: string, { env, causes }: Inquiry): string {
 }
 
 /**
- * Removes text that does not belong in a cluster label (STRAY), and turns every placeholder into a variable. `subject`
- * is what the warning calls `text`.
+ * Removes text that does not belong in a cluster label (STRAY), and turns every placeholder into a variable. The
+ * warning refers to `text` by the words in `subject`, as in "it has a trailing separator".
  */
 function repair(text: string, subject: string, { owner, causes }: Inquiry): string {
   let repaired = text;

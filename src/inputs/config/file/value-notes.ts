@@ -9,8 +9,8 @@ import { type Env, expandVariables } from './variables.ts';
 import type { YamlFile } from './yaml.ts';
 
 /**
- * Notations from other tools that have a different meaning in Ringfence. Each entry matches a setting and a value, and
- * gives the warning.
+ * Syntax from other tools that has a different meaning in Ringfence. Each entry holds a pattern for the setting's name,
+ * a pattern for its value, and the warning to show if both match.
  */
 const MISLEADING: readonly (readonly [setting: RegExp, value: RegExp, warning: string])[] = [
   [/^names$/, /[$^|\\[{]|\.\+|(?:^|[-_])\.\*/, 'may match no member: only * and ? are wildcards, as in ingester-*'],
@@ -24,7 +24,10 @@ const MISLEADING: readonly (readonly [setting: RegExp, value: RegExp, warning: s
   [/^keyFiles?$/, PASTED_KEY, "looks like a key: save it in a file, and set the file's path here"],
 ];
 
-/** Returns the notes for a file. `values` holds the effective values of `yaml`, after expansion and conversion. */
+/**
+ * Returns warnings and informational notes about the values in a configuration file. `values` holds the effective
+ * values of `yaml`, after variable expansion and conversion.
+ */
 export function findValueNotes(yaml: YamlFile, values: unknown, env: Env): Note[] {
   return scalarPaths(yaml.value, []).flatMap((path): Note[] => {
     const written = valueAt(yaml.value, path);

@@ -22,8 +22,8 @@ export type LastGoodFiles = Map<string, object>;
 
 interface WatchedFilesOptions<T> {
   /**
-   * If the files are broken at startup, the last valid value from `lastGood` is used instead. This works only if both
-   * `files` and `lastGood` are set.
+   * The paths of the files, which form part of the key in the `lastGood` cache. If the files are broken at startup, the
+   * cached value is used instead. Set both `files` and `lastGood` to use the cache.
    */
   readonly files?: readonly string[];
   readonly lastGood?: LastGoodFiles | undefined;

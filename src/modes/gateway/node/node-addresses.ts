@@ -14,7 +14,7 @@ import { withCapability } from './capabilities.ts';
 const RETRY_MS = 30;
 const RETRY_MAX_MS = 2_000;
 const READ_TIMEOUT_MS = 2_000;
-/** Each pod's file is a few KiB, and a node has at most a few hundred pods. */
+/** The limit on the output of `grep`. Each pod's CNI result is a few KiB, and a node has at most a few hundred pods. */
 const OUTPUT_MAX_BYTES = 16 * 1024 * 1024;
 
 export interface NodeAddresses {

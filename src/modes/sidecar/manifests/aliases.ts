@@ -19,8 +19,8 @@ import {
 } from './source.ts';
 
 /**
- * Replaces aliases with copies of their values. An alias is replaced if one of `paths` leads to or through the alias,
- * or the node that it refers to.
+ * Replaces aliases with copies of their values. An alias is replaced if it lies on one of `paths`, or if the node that
+ * it refers to lies on one.
  */
 export function copyAliases({ text, document }: Source, paths: readonly Path[]): Splice[] {
   const touched = new Set(paths.flatMap((path) => nodesOnPath(document, path)));

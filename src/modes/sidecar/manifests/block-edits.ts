@@ -64,7 +64,7 @@ export function removeFromBlock({ text }: Source, node: YAMLMap | YAMLSeq, index
   return removal(from, lineAfter(text, item));
 }
 
-/** Either gives a value to a key that has an empty value, or removes all entries from a key's value. */
+/** Sets the value of `pair` to `value`. Either the old value or the new one must be empty. */
 export function replaceInBlock(source: Source, pair: Pair, value: unknown): Splice[] {
   const { text } = source;
   const old = pair.value;

@@ -26,7 +26,7 @@ export interface DetectedIdentity extends RingIdentity {
 }
 
 /**
- * Returns a function that takes a ring's name, and returns how to identify that ring's members. Members without a
+ * Returns a lookup function. Given a ring's name, it returns how fences identify that ring's members. Members without a
  * sidecar are included, because the other members' fences must allow them.
  */
 export function identifyRings(
@@ -77,9 +77,9 @@ function identify(
 
 /**
  * Returns the label selectors that fences use to find this member's pods. If the ring's name is derived from pod
- * labels, the result selects those labels. Such a selector also matches members that are not in the input. But it must
- * not match a workload outside the ring (`others`). In all other cases, the result is the selector of the member's own
- * workload.
+ * labels, the result selects those labels, so that it also matches members that are not in the input. The selector of
+ * the member's own workload is used instead in two cases: the name is not derived from labels, or those labels also
+ * match a workload outside the ring (`others`).
  */
 function selectorsFor(member: MemberWorkload, others: readonly Workload[]): string[] {
   const { target, object } = member;

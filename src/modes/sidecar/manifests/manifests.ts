@@ -128,8 +128,8 @@ function inject(
 
 /**
  * Takes the value of each omitted flag from the pod's existing sidecar. Otherwise a forgotten flag could break the pod.
- * It could get an image that it cannot pull, a native sidecar that the Kubernetes cluster cannot run, or a fence that
- * cannot start on the node's kernel.
+ * For example, the pod could get an image that it cannot pull, a native sidecar that the Kubernetes cluster cannot run,
+ * or a fence that cannot start on the node's kernel.
  */
 function optionsFor({ original }: Workload, options: ManifestOptions): SidecarOptions {
   const earlier = injectedWith(original);

@@ -52,8 +52,8 @@ export function applySplices(text: string, splices: readonly Splice[]): string {
 }
 
 /**
- * Returns the nodes and pairs from the root to the value at `path`, following merge keys. The result stops early at an
- * alias.
+ * Returns the YAML nodes and key-value pairs that lead from the root to the value at `path`. The search follows merge
+ * keys (`<<`). If it reaches an alias, the result ends with that alias.
  */
 export function nodesOnPath(document: Document, path: Path): unknown[] {
   const nodes: unknown[] = [document.contents];

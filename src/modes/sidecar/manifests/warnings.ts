@@ -66,8 +66,8 @@ const OPERATOR_KINDS = [
 ];
 
 /**
- * Warns about objects that appear to gossip but get no sidecar. Not all of these objects are workloads, so the caller
- * cannot prefix a workload's name. Each warning therefore names its object itself.
+ * Warns about objects that appear to gossip but get no sidecar. The caller starts most warnings with a workload's name,
+ * but some of these objects are not workloads. So each of these warnings already includes the object's name.
  */
 export function missedMembers(workloads: readonly Workload[], objects: readonly KubernetesObject[]): string[] {
   const custom = objects
@@ -78,10 +78,10 @@ export function missedMembers(workloads: readonly Workload[], objects: readonly 
 }
 
 /**
- * Warns about workloads that get no sidecar but probably gossip. One kind is a known app that forms a second ring in
- * its Helm release. The other is a sibling: a workload in the same release as the members, but without the member
- * label. A manifest cannot show whether a sibling listens on the gossip port, so it is reported if it runs the same
- * image as the members.
+ * Warns about two kinds of workload that get no sidecar but probably gossip. The first kind runs an app from KNOWN_APPS
+ * that forms a second ring in its Helm release. The second kind, a sibling, is in the same release as the members but
+ * lacks the member label. A manifest cannot show whether a sibling listens on the gossip port. So a sibling is reported
+ * if it runs the same image as the members.
  */
 function unfencedSiblingWarnings(workloads: readonly Workload[]): string[] {
   const keysOf = ({ target }: Workload) => {
@@ -114,9 +114,9 @@ function hasMemberTemplate(value: unknown): boolean {
 }
 
 /**
- * Warns about workloads that are not recognised as members, but declare the port number on which members gossip. A Helm
- * release that marks its members with MEMBER_LABEL is skipped, because there the label decides which pods are members,
- * whatever ports they declare.
+ * Warns about workloads that are not recognised as members, but declare the port number on which members gossip. Some
+ * Helm releases mark their members with MEMBER_LABEL. Those releases are skipped, because the label decides which of
+ * their pods are members, whatever ports the pods declare.
  */
 function unnamedPortWarnings(workloads: readonly Workload[]): string[] {
   const rings = workloads.filter(({ target }) => !whyNotMember(target)).map(({ target }) => membershipsOf(target));

@@ -21,7 +21,7 @@ export interface HoldChannel {
    * kernel fallback. Other rules would mistake the datagram for gossip, and redirect it to the fence.
    */
   giveAbout(order: number, address: string): boolean;
-  /** Reads a number that is stored in the kernel. Returns 0 if it was never written. */
+  /** Reads a note, which is a number that a fence has stored in the kernel. Returns 0 if the note was never written. */
   read(note: Note): number;
   close(): void;
 }
@@ -41,8 +41,9 @@ export function openHoldChannel(calls: Syscalls, port: number, families: readonl
   };
   try {
     const toRules = open(4, calls.marks.toRules);
-    // A command that concerns a member is sent to that member's address. These sockets set the packet mark `toFence`,
-    // so that the kernel routes such a command to the loopback interface.
+    // The fence sends a command about one member to that member's address, but the command is meant for the local
+    // nftables rules. So these sockets set the packet mark `toFence`, which makes the kernel route it to the loopback
+    // interface.
     const aboutMembers = new Map(families.map((family) => [family, open(family, calls.marks.toFence)]));
     const renewal = encodeOrder(port, ORDER.renew);
     const isTaken = (fd: number, message: Buffer, to: Uint8Array): boolean =>

@@ -26,9 +26,9 @@ import {
 } from './rule-parts.ts';
 
 /**
- * Returns the nftables sets of the kernel path. The sets are needed even if the path is unavailable, because the rules
- * in order-rules.ts, which execute commands from the fence, refer to them. The set `tagged` holds the members whose
- * last SYN-ACK showed that their kernel path is open.
+ * Returns the nftables sets of the kernel path. The rules that execute the fence's commands (order-rules.ts) refer to
+ * these sets, so the sets must exist even if the path is unavailable. The set `tagged` holds the members whose last
+ * SYN-ACK showed that their kernel path is open.
  */
 export function kernelPathSets(port: number): readonly string[] {
   return [
@@ -72,9 +72,9 @@ export function kernelPathRules({ port, gossipPorts, ringTag }: HeldFence, sends
       `${FACT} != @kernel_path_${port} ct mark != ${kernelPathMark(port)} return`,
       ...fromMember(ANY_DSCP, pathTag, (ip, v) => `update @tagged${v}_${port} { ${ip} saddr } return`),
       ...FAMILIES.map(({ ip, v }) => `delete @tagged${v}_${port} { ${ip} saddr }`),
-      // If the SYN-ACK's TCP window holds `ringTag` instead of `pathTag`, the member has just closed its kernel path.
-      // Let this last connection through. A reset would delay gossip to that member by a second each time its path
-      // closes.
+      // A member puts `pathTag` in the TCP window of its SYN-ACK while its kernel path is open. If the window holds
+      // `ringTag` instead, the member has just closed its path. Let this last connection through. A reset would delay
+      // gossip to that member by a second each time its path closes.
       ...fromMember(ANY_DSCP, ringTag, () => 'return'),
       // The SYN bypassed the fence, but the SYN-ACK does not prove that its sender is a member. The address may have
       // been reassigned, so reject the SYN-ACK. The app never sees the SYN-ACK, and retransmits its SYN. A rule above

@@ -1,8 +1,11 @@
 /**
  * The kernel fallback (rules.ts) forwards gossip while the fence is down. It needs a copy of the member list, and
- * on/off flags (FACTS) that describe how the fence behaves. This file keeps both up to date. It also finds members from
- * which no DSCP marks arrive. It does a small step of this work each time the fence tells the kernel that it is still
- * running (lease.ts).
+ * on/off flags (FACTS) that describe how the fence behaves. This file keeps both up to date.
+ *
+ * The kernel fallback recognises the ring's traffic by a DSCP mark that fences set on their gossip. This file also
+ * finds the members whose gossip arrives without that mark.
+ *
+ * The fence does a small step of this work each time it tells the kernel that it is still running (lease.ts).
  */
 import { wireLabelMode } from '../../../core/policy/stage.ts';
 import type { FenceRules, HoldSettings } from '../../contract.ts';
@@ -17,7 +20,8 @@ import { type Fact, factOrder, ORDER } from './messages.ts';
 export const CHANGES_PER_STEP = 128;
 /**
  * How many calls to `step` make up one round, which takes about 20 s. During each round, the fence resends all flags
- * and members to the kernel, and checks the members' DSCP marks. The kernel forgets a member after 15 minutes.
+ * and members to the kernel. It also checks whether each member's gossip arrives with a DSCP mark. The kernel forgets a
+ * member that has not been resent for 15 minutes.
  */
 export const STEPS_PER_ROUND = 100;
 
@@ -31,9 +35,9 @@ export interface KernelSync {
 type Orders = ReadonlyMap<string, number>;
 
 /**
- * `onUnmarked` receives the addresses of the members from which no DSCP marks arrive. It is called as soon as that list
- * is known, and whenever the list changes. A new member may not have sent anything yet, so an address is listed only
- * after two rounds without marks.
+ * `onUnmarked` receives the addresses of the members whose gossip arrives without the DSCP mark that fences set. It is
+ * called as soon as that list is known, and whenever the list changes. A new member may not have sent anything yet, so
+ * an address is listed only if its mark is missing in two consecutive passes through the member list.
  */
 export function createKernelSync(
   channel: HoldChannel,
@@ -62,8 +66,8 @@ export function createKernelSync(
   };
   const beginRound = () => {
     const twice = unmarkedBefore && round.unmarked.filter((address) => unmarkedBefore?.has(address));
-    // Remember which members sent no DSCP marks during this pass through the member list, to compare with the next
-    // pass. At `observe`, members send no marks anyway, so remember nothing.
+    // Remember the members from which no DSCP-marked gossip arrived in this round, to compare them with those of the
+    // next round. At `observe`, the members' gossip is not marked anyway, so remember nothing.
     unmarkedBefore = round.steps > 0 && sentRules?.policy.stage !== 'observe' ? new Set(round.unmarked) : undefined;
     if (twice !== undefined && twice.join() !== reported) onUnmarked(twice);
     reported = twice?.join();
@@ -114,10 +118,10 @@ function factsOf(
   const { stage, sends, takes, wire, appLabel, takesAny, isLabelShared } = policy;
   const { whenDown, dscpMarks, opensAtObserve } = settings;
   const translates = stage !== 'observe' && (wireLabelMode(stage, wire) !== sends || appLabel !== undefined);
-  // Whether the kernel may pass gossip while the fence is down. `translates` means that the fence adds or strips the
-  // cluster label. The kernel cannot do that, so frames would arrive with a missing or unexpected label and be lost.
-  // The exception is an app that sends no label. In that case, DSCP marks can tell the app's peers to omit the label
-  // too.
+  // `canPass` says whether the kernel may forward gossip while the fence is down. If the fence adds or strips the
+  // cluster label (`translates`), the kernel cannot do that in its place. Frames would then arrive with a missing or
+  // unexpected label, and be lost. The exception is an app that sends no label. In that case, the kernel can set a DSCP
+  // mark on the app's packets, which tells the peers to omit the label too.
   const canPass = !translates || (sends === 'none' && dscpMarks);
   const holds = stage !== 'observe' && whenDown !== 'closed' && canPass;
   const sendsMarks = holds && dscpMarks;

@@ -14,24 +14,26 @@ import { createKernelSync } from './kernel-sync.ts';
 import { factOrder, LEASE_MS, type Note, ORDER, writeOrder } from './messages.ts';
 
 /**
- * The main cost of the kernel fallback is waking the thread for each renewal, so the fence renews its lease as rarely
- * as possible. With this interval, a renewal can still be 250 ms late before the lease expires.
+ * How often a fence renews its lease, which tells the kernel that the fence is running. Each renewal wakes the thread,
+ * and that is the main cost of the kernel fallback. So renewals are as rare as possible. With this interval, a renewal
+ * can still be 250 ms late before the lease expires.
  */
 export const RENEW_EVERY_MS = 200;
 /**
- * Each time the lease expires, some packets are lost before the kernel fallback takes over. So after a stall that
- * outlasts the lease, the fence leaves gossip to the fallback, and resumes renewing only once this much time has passed
- * without another such stall.
+ * If a fence stalls for too long, its lease in the kernel expires and the kernel fallback takes over. Each takeover
+ * loses some packets. So after such a stall, the fence leaves gossip to the fallback. It renews the lease again only
+ * after it has run this long without another such stall.
  */
 export const STEADY_MS = 3_000;
 /**
- * A fence that stalls repeatedly does not renew its lease (see STEADY_MS). While that lasts, the fence reports at this
- * interval that it has been without a lease.
+ * A fence that stalls repeatedly stops renewing its lease, and leaves gossip to the kernel fallback (see STEADY_MS).
+ * Until it resumes, the fence reports at this interval that it has been without a lease.
  */
 const REPORT_EVERY_MS = 10_000;
 /**
- * A new process measures the time since the previous process last renewed the lease. This is the shortest such gap that
- * counts as an absence. The kernel stores the renewal time in whole seconds, so shorter gaps cannot be measured.
+ * A new process measures the time since the previous process last renewed the fence's lease in the kernel. A gap of at
+ * least this length means that the fence was down (an `Absence`). The kernel stores the renewal time in whole seconds,
+ * so shorter gaps cannot be measured.
  */
 const NOTED_GAP_MS = 2_000;
 
@@ -82,7 +84,8 @@ export interface LeaseOptions {
 }
 
 /**
- * Starts renewing the lease. Returns a function that stops the renewals, after which the lease expires automatically.
+ * Starts renewing the lease, which tells the kernel that the fence is running. Returns a function that stops the
+ * renewals. The lease then expires automatically.
  */
 export function keepLease(options: LeaseOptions): () => void {
   const { channel, renewals, now, rules, onAbsence } = options;
@@ -101,7 +104,8 @@ export function keepLease(options: LeaseOptions): () => void {
   const giveGreeted = (order: number, number?: number): boolean => {
     if (channel.give(order, number)) return true;
     if (!channel.give(factOrder('greeted', true))) return false;
-    // This process has not used these rules before, so send them the kernel fallback's flags and member list again.
+    // This process has not used these nftables rules before. Make `sync` resend the kernel fallback's flags and member
+    // list.
     sync.forget();
     return channel.give(order, number);
   };
@@ -109,15 +113,16 @@ export function keepLease(options: LeaseOptions): () => void {
     const nowMs = now();
     if (nowMs - tickMs > LEASE_MS) lateMs = nowMs;
     tickMs = nowMs;
-    // A starting fence learns its stage from frames, and without the lease those frames could bypass it. So a starting
-    // fence renews the lease even after a stall. Until the fence has a stage, the kernel fallback keeps the flags and
-    // the member list from the previous process.
+    // A starting fence learns its stage from the frames that it receives. If its lease expired, the kernel fallback
+    // would take over, and those frames could bypass the fence. So a starting fence renews the lease even after a
+    // stall. Until the fence has a stage, the kernel fallback keeps the flags and the member list from the previous
+    // process.
     const isSteady = (nowMs - lateMs >= STEADY_MS || rules().starting) && !options.isBlocked();
     hasLapsed ||= !isSteady || lateMs === nowMs;
     const aheadMs = wallAheadMs(options);
     const seconds = secondsOf(nowMs + aheadMs);
-    // Once a second, the renewal also stores its time in the kernel as `lastRenewal`. Skip that if the lease has
-    // expired, because `readAbsence` still needs the old value to measure the gap.
+    // Once a second, the renewal also stores the current time in the kernel as `lastRenewal`. If the lease has expired,
+    // do not overwrite `lastRenewal` yet. `readAbsence` needs the old value to measure how long the fence had no lease.
     const isTaken =
       hasLapsed || secondsOf(nowMs) === secondsOf(accountedMs ?? 0)
         ? giveGreeted(isSteady ? ORDER.renew : ORDER.testGreeted)

@@ -33,9 +33,9 @@ import {
 } from './rule-parts.ts';
 
 /**
- * DSCP values for local use (RFC 2474, pool 2). Each of them means that the sender knows the receiver as a member.
- * Linux chooses a packet's queue by the second and third lowest bits of its DSCP. These values have both bits set,
- * which selects the default queue.
+ * DSCP values for local use (RFC 2474, pool 2). The rules set them only on packets to known members. Linux chooses a
+ * packet's queue by the second and third lowest bits of its DSCP. These values have both bits set, which selects the
+ * default queue.
  */
 export const DSCP = {
   /** Neither the sender's app nor its fence puts a label on the packet. */
@@ -60,15 +60,15 @@ export function markReadingChains({ port, failOpen }: HeldFence): readonly strin
   const is = (fact: string) => `${FACT} @${fact}_${port}`;
   const ofFamily = ({ ip, v }: Family) => {
     const note = (verb: string, name: string) => `${verb} @${name}${v}_${port} { ${ip} saddr }`;
-    // This rule sees packets without a DSCP mark. If their source address sent marks earlier, the address may have been
-    // reassigned. The rule then drops the handshake of a connection that bypasses the fence. It also clears the
-    // conntrack mark, so that no later SYN-ACK can complete the connection.
+    // This rule sees packets without a DSCP mark. If their source address sent DSCP marks earlier, the address may have
+    // been reassigned. If such a packet is the handshake of a connection that bypasses the fence, the rule drops it.
+    // The rule also clears the connection's conntrack mark, so that no later SYN-ACK can complete the connection.
     const newOwner = `ct mark ${heldMark(port)} ${is('holding')} ${ip} saddr @marking${v}_${port} ct mark set 0x0 drop`;
     return [
       chain(`marked${v}_${port}`, [
-        // If the local fence is lowered to `observe`, it keeps sending the mark `DSCP.plain` to the members in
-        // `needing_marks`. So a packet with that mark must not add its sender to the set. Otherwise two fences at
-        // `observe` would send marks to each other forever.
+        // After a fence is lowered to `observe`, it still sends the mark `DSCP.plain` to the members in the set
+        // `needing_marks`. If a received `DSCP.plain` added its sender to that set, two fences at `observe` would send
+        // marks to each other forever. So only the other marks add the sender.
         `${ip} dscp ${DSCP.plain} ${note('delete', 'needing_marks')}`,
         `${ip} dscp != ${DSCP.plain} ${note('update', 'needing_marks')}`,
         // The sender's app sets the cluster label, and the local app cannot. The two apps cannot talk directly, so
@@ -79,7 +79,7 @@ export function markReadingChains({ port, failOpen }: HeldFence): readonly strin
         `${ip} dscp != ${DSCP.late} ${note('delete', 'away_peers')}`,
       ]),
       // A packet from a member's address has no DSCP mark. Either the address was reassigned, or that member has
-      // stopped sending marks. The rules need a running fence to tell these two cases apart.
+      // stopped sending marks. The rules cannot tell these two cases apart while the local fence is down.
       chain(`unmarked${v}_${port}`, [
         note('delete', 'away_peers'),
         note('delete', 'needing_marks'),
@@ -104,10 +104,10 @@ export function markReadingChains({ port, failOpen }: HeldFence): readonly strin
 }
 
 /**
- * Returns the rules that write a tag into the TCP window field of a handshake. The tag is a number that identifies the
- * ring (protocol/ring-tag.ts). A second tag stands for the kernel path, on which connections bypass a running fence. A
- * SYN-ACK gets the second tag while the kernel path is enabled, and the ring's tag otherwise. A SYN gets the second tag
- * if its connection uses the kernel path.
+ * Returns the rules that write a tag into the TCP window field of a handshake. There are two tags. The ring's tag is a
+ * number that identifies the ring (protocol/ring-tag.ts). The second tag announces the kernel path, on which
+ * connections bypass a running fence. A SYN-ACK gets the second tag while the kernel path is enabled, and the ring's
+ * tag otherwise. A SYN gets the second tag if its connection uses the kernel path.
  */
 function tagRules(port: number, ringTag: number): readonly string[] {
   const announce = (tag: number) => `tcp window > ${tag} tcp window set ${tag}`;
@@ -118,7 +118,10 @@ function tagRules(port: number, ringTag: number): readonly string[] {
   ];
 }
 
-/** Returns the chains that set the DSCP marks of outbound packets, and the TCP window that identifies the ring. */
+/**
+ * Returns the chains that set the DSCP marks of outbound packets. They also write a number that identifies the ring
+ * into the TCP window field of handshakes.
+ */
 export function markingChains({ fences, uid, sendsDscp, marks }: HoldOptions): readonly string[] {
   if (!sendsDscp) return [];
   const ofFence = ({ port, ringTag }: HeldFence) =>
@@ -135,8 +138,9 @@ export function markingChains({ fences, uid, sendsDscp, marks }: HoldOptions): r
         `${FACT} != @lease_${port} tcp flags ack ${ip} dscp set ${DSCP.away} return`,
         `meta skuid ${uid} return`,
         `meta mark ${markText(marks.asPeer)}-${markText(marks.fence)} return`,
-        // For TCP, only connections that bypass the fence continue past this rule. The kernel sends the SYN-ACKs of the
-        // fence's own listener without a uid. The uid rule above therefore misses them, and this rule catches them.
+        // The uid rule above skips the fence's own packets. It misses the SYN-ACKs of the fence's listener, because the
+        // kernel sends them without a uid. This rule skips those too, because it lets a TCP packet continue only if its
+        // connection bypasses the fence.
         `meta l4proto tcp ct mark != ${heldMark(port)} return`,
         `${ip} dscp set ${DSCP.direct} ${FACT} != @lease_${port} ${ip} dscp set ${DSCP.away}`,
       ]),

@@ -47,43 +47,47 @@ export const SAMPLE_EVERY = 16;
 
 export const ORDER = {
   /**
-   * Renews the lease, which tells the kernel that the fence is running. The rules acknowledge this command only if the
-   * `greeted` flag is set. The flag is off after the rules have been reinstalled, or after an earlier Ringfence release
-   * has used them. So if a renewal is not acknowledged, the fence resends its flags and members.
+   * Renews the lease, which tells the kernel that the fence is running. The rules acknowledge this command only if a
+   * fence has contacted them and set the flag `greeted` (see FACTS). That flag is off after the rules have been
+   * reinstalled, or after an earlier Ringfence release has used them. So if a renewal is not acknowledged, the fence
+   * sends all of its flags and its list of members again.
    */
   renew: 1,
   /**
-   * Adds a member. The fence identifies the member by sending the datagram to the member's address, as it also does for
-   * `removeMember` and `doubtMember`. The rules always add the member, but acknowledge the command only if DSCP marks
-   * have arrived from that address.
+   * Adds a member to the set of members in the nftables rules. To identify the member, the fence sends the command's
+   * datagram to the member's address. It does the same for `removeMember` and `doubtMember`. The rules always add the
+   * member, but acknowledge the command only if packets with DSCP marks have arrived from that address.
    */
   addMember: 2,
   removeMember: 3,
   /**
-   * Reports that a member no longer replies to pings for its name. The rules then remove the member, unless it has sent
-   * DSCP marks. Such a member is safe to keep: if another pod takes over its address, the rules notice that the marks
-   * are missing. The rules acknowledge this command in the same way as `addMember`.
+   * Reports that a member no longer replies to pings for its name. The rules then remove the member, unless its packets
+   * have carried DSCP marks. A member that sends marks is safe to keep: if another pod takes over its address, the
+   * rules notice that the marks are missing. The rules acknowledge this command in the same way as `addMember`.
    */
   doubtMember: 4,
   /**
    * The rules count the frames that they pass and drop while the fence is down. Each of these two commands copies one
-   * of those counters to `count` (see NOTES), where the fence can read it.
+   * of those counters to `count`, a number in the kernel that the fence can read (see NOTES).
    */
   countPassed: 5,
   countDropped: 6,
   /**
-   * Like `renew`, but also stores the command's number in `lastRenewal` (see NOTES). The fence then needs no second
-   * datagram to store that number.
+   * Like `renew`, but also stores the datagram's 32-bit number in the kernel, as `lastRenewal` (see NOTES). The fence
+   * then needs no second datagram to store that number.
    */
   renewAndNote: 7,
-  /** Tests the `greeted` flag. The rules acknowledge this command like `renew`, but do not renew the lease. */
+  /**
+   * Tests whether a fence has contacted these rules and set the flag `greeted`. If so, the rules acknowledge this
+   * command. Unlike `renew`, it does not renew the lease.
+   */
   testGreeted: 8,
   /** Opens the kernel path, which lets connections between members bypass the fence, for KERNEL_PATH_MS. */
   openKernelPath: 9,
   closeKernelPath: 10,
   /**
    * The rules count the connections that bypass the fence on the kernel path. This command copies that counter to
-   * `count` (see NOTES).
+   * `count`, a number in the kernel that the fence can read (see NOTES).
    */
   countInKernel: 11,
 } as const;
@@ -94,15 +98,18 @@ export const ORDER = {
  */
 export const FACTS = [
   /**
-   * A fence has contacted these rules, and its Ringfence release supports the lease that tells the kernel that the
-   * fence is running (lease.ts).
+   * A fence has contacted these rules. The flag also means that the fence's Ringfence release supports the lease
+   * (lease.ts). The lease tells the kernel that the fence is running.
    */
   'greeted',
   /** The fence's stage is `observe`. If the fence goes down, the kernel lets all traffic pass. */
   'observing',
   /** If the fence goes down, the kernel forwards the members' gossip in its place. */
   'holding',
-  /** The kernel also forwards the gossip of members that have never sent DSCP marks. */
+  /**
+   * The kernel fallback normally forwards gossip only for members that have sent DSCP marks (see `sendingMarks`). With
+   * this flag, it also forwards gossip for members that have never sent any.
+   */
   'trusting',
   /**
    * The rules put a DSCP mark on packets to members. The mark signals that this fence knows the receiver as a member
@@ -114,10 +121,10 @@ export const FACTS = [
   /** The fence adds the cluster label to the app's outbound traffic. Set only together with the `unlabelled` flag. */
   'translating',
   /**
-   * The local fence was lowered to `observe`, where it normally sends no DSCP marks. But a member at a higher stage
-   * still expects marks. Without them, that member's kernel fallback would conclude that another pod has taken over our
-   * address. So the rules keep marking the packets to such a member, provided that its own marks have indicated a
-   * higher stage within the last minute.
+   * Someone has lowered the local fence's stage to `observe`. At that stage, the rules normally put no DSCP marks on
+   * packets. But a member at a higher stage still expects marks. Without them, that member's kernel fallback would
+   * conclude that another pod has taken over our address. So the rules keep marking the packets to a member if its own
+   * marks have indicated a higher stage within the last minute.
    */
   'answeringMarks',
 ] as const;
@@ -134,8 +141,9 @@ export type Note = (typeof NOTES)[number];
 
 export const writeOrder = (note: Note): number => 20 + NOTES.indexOf(note);
 /**
- * Returns the command that tests a note (a number stored in the kernel). The rules acknowledge the command only if the
- * bitwise AND of the note and the command's number is not zero. A fence can thus read the note one bit at a time.
+ * Returns the command that tests a note (a number stored in the kernel). The command's datagram carries a 32-bit mask.
+ * The rules acknowledge the command only if the bitwise AND of the note and the mask is not zero. A fence can thus read
+ * the note one bit at a time.
  */
 export const testOrder = (note: Note): number => 30 + NOTES.indexOf(note);
 

@@ -13,9 +13,10 @@ const HOLD_MISSING: Fault = {
 
 /**
  * Returns a function that warns, at most once, if the kernel fallback is missing. Call that function after each
- * successful self-test, with the time at which the test began. After the rules are installed, `hasHold` stays false
- * until the fence next tells the kernel that it is running (lease.ts). So one false result proves nothing, and the
- * function warns only if the fallback has been missing since an earlier test.
+ * successful self-test, with the time at which the test began. `hasHold` reports whether the fallback exists. After the
+ * rules are installed, it stays false until the fence next tells the kernel that it is running (lease.ts). One false
+ * result therefore proves nothing. The function warns only if `hasHold` had already been false for LEASE_MS when the
+ * test began.
  */
 export function watchForMissingHold(
   hasHold: () => boolean,

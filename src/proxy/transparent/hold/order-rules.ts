@@ -33,8 +33,8 @@ export function orderChains(port: number): readonly string[] {
     return [
       on(ORDER.addMember, change('update', 'members')),
       // The nftables set `marking` lists the members that send DSCP marks. Its entries expire after MEMBER_TIMEOUT. In
-      // a large ring, two members may exchange no traffic for longer than that. So if the added member is already in
-      // that set, restart its timeout.
+      // a large ring, two members may exchange no traffic for longer than that. So if the member is already in
+      // `marking`, the `addMember` command also restarts its timeout there.
       on(ORDER.addMember, `${ip} daddr @marking${v}_${port} ${change('update', 'marking')}`),
       on(ORDER.doubtMember, `${hasNoMarks} ${change('delete', 'members')}`),
       ...[ORDER.addMember, ORDER.doubtMember].map((order) => on(order, `${hasNoMarks} meta mark set 0x0 accept`)),

@@ -34,8 +34,9 @@ export interface HoldOptions {
 }
 
 /**
- * Returns the conntrack mark for a connection that the kernel fallback has forwarded in place of the fence on `port`.
- * Such a connection keeps bypassing the fence for a while. Other programs in a pod are unlikely to use this value.
+ * Returns the conntrack mark for a connection that the kernel fallback has forwarded. `port` identifies the fence. A
+ * marked connection keeps bypassing the fence for a while after the fence is back (DRAIN_TIMEOUT in rules.ts). Other
+ * programs in a pod are unlikely to use this value.
  */
 export const heldMark = (port: number): string => `0x7266${port.toString(16).padStart(4, '0')}`;
 /**
@@ -47,8 +48,9 @@ export const IS_SYN = 'tcp flags & (syn | ack) == syn';
 /** The kernel forgets a member after this long with neither a refresh from the fence nor a packet from the member. */
 export const MEMBER_TIMEOUT = '15m';
 /**
- * The rules store each flag in FACTS as an nftables set. The set contains 0 if the flag is on, and is empty otherwise.
- * This expression evaluates to 0 for every packet, so a rule can look it up in the set to test the flag.
+ * The rules depend on flags such as `observing` (see FACTS in messages.ts). Each flag is an nftables set, which
+ * contains 0 if the flag is on and is empty otherwise. This expression evaluates to 0 for every packet, so a rule tests
+ * a flag by looking the expression up in the flag's set.
  */
 export const FACT = 'meta mark & 0';
 /**
@@ -59,9 +61,9 @@ export const FACT = 'meta mark & 0';
 export const isKernelPathOpen = (port: number): string => `${FACT} @kernel_path_${port} ${FACT} @lease_${port}`;
 
 /**
- * Returns the options for a set with expiring entries. They specify no size, because the kernel would reserve 2 MB up
- * front for each set with a size. Without a size, the set grows as needed, up to the kernel's limit of 65,535 entries.
- * That limit is six times the number of addresses that a DNS response may list.
+ * Returns the options for an nftables set with expiring entries. They specify no size, because the kernel would reserve
+ * 2 MB up front for each set with a size. Without a size, the set grows as needed, up to the kernel's limit of 65,535
+ * entries. That is ample, because the fence accepts at most 10,000 addresses from one DNS response.
  */
 export function expiring(timeout: string): string {
   return `timeout ${timeout}; gc-interval 1m;`;

@@ -39,7 +39,7 @@ const PROBED = heldMark(0);
 
 /**
  * How long the kernel remembers that a peer's fence is down. During that time, the app's frames to that peer bypass
- * both the local fence and the peer's fence. They do so even if the peer itself has died.
+ * both the local fence and the peer's fence. This continues even if the peer's app dies in the meantime.
  */
 const AWAY_TIMEOUT = '1m';
 /**
@@ -149,8 +149,8 @@ export function holdRules(options: HoldOptions): HoldRules {
       ...each(({ port, gossipPorts }) => `tcp dport ${gossipPorts} ${IS_SYN} jump hold_out_${port}`),
     ],
     outputUdp: [
-      // Skip the kernel fallback for a gateway's self-test datagrams, which already have the `toFence` mark. The mark
-      // is needed because in a pod with its own user namespace, the rules cannot recognise the gateway by its uid.
+      // Skip the kernel fallback for a gateway's self-test datagrams. The rules recognise these by their `toFence`
+      // mark, because the gateway's uid cannot be matched in a pod that has its own user namespace.
       `meta mark ${toFence} return`,
       ...each(({ port }) => `udp sport ${port} jump hold_out_${port}`),
       ...each(({ port, gossipPorts }) => `udp sport != ${port} udp dport ${gossipPorts} jump hold_out_${port}`),
@@ -175,9 +175,9 @@ export function holdRules(options: HoldOptions): HoldRules {
 }
 
 /**
- * Returns the nftables commands that initialise newly installed rules. They set the `observing` flag if needed. They
- * also start the fence's lease, which tells the kernel that the fence is alive, so that no gossip bypasses a fence that
- * is already running.
+ * Returns the nftables commands that initialise newly installed rules. The commands start the fence's lease, which
+ * tells the kernel that the fence is alive. Without the lease, gossip would bypass a fence that is already running. If
+ * the stage is `observe`, the commands also set the `observing` flag.
  */
 export function firstFacts(table: string, port: number, isObserving: boolean): readonly string[] {
   return ['lease', ...(isObserving ? ['observing'] : [])].map((name) => `add element ${table} ${name}_${port} { 0 }`);
@@ -199,8 +199,9 @@ function setsOf(port: number): readonly string[] {
     ...addresses('members', MEMBER_TIMEOUT),
     ...addresses('marking', MEMBER_TIMEOUT),
     ...addresses('away_peers', AWAY_TIMEOUT),
-    // The members for which the kernel keeps setting DSCP marks after the stage is lowered to `observe`. Some networks
-    // drop marked packets, and someone may have lowered the stage for that reason. So the entries expire quickly.
+    // After the stage is lowered to `observe`, the kernel keeps setting DSCP marks on packets to the members in this
+    // set. The entries expire quickly, because someone may have lowered the stage to stop the marks: some networks drop
+    // marked packets.
     ...addresses('needing_marks', AWAY_TIMEOUT),
     set(`draining_${port}`, 'mark', expiring(DRAIN_TIMEOUT)),
     ...kernelPathSets(port),
@@ -219,8 +220,9 @@ function fallbackChains(fence: HeldFence, sendsDscp: boolean): readonly string[]
 function passingChains({ port, failOpen }: HeldFence, sendsDscp: boolean): readonly string[] {
   const is = (fact: string) => `${FACT} @${fact}_${port}`;
   const both = (rules: (family: Family) => readonly string[]) => FAMILIES.flatMap(rules);
-  // If the fence adds the cluster label for the app, frames that bypass the fence are unlabelled. Peers learn of that
-  // only through a DSCP mark. So if DSCP marks are unavailable, do not bypass such a fence.
+  // `translating` means that the fence adds the cluster label for the app. Frames that bypass the fence are then
+  // unlabelled, and only a DSCP mark can tell the peers to expect that. So if DSCP marks are unavailable, no frame may
+  // bypass a translating fence.
   const unlessCutOff = sendsDscp ? [] : [`${is('translating')} return`];
   const everybody = `${failOpen ? '' : `${is('observing')} `}goto held_${port}`;
   return [
@@ -240,10 +242,10 @@ function passingChains({ port, failOpen }: HeldFence, sendsDscp: boolean): reado
     ),
     chain(`hold_in_${port}`, [
       `${is('lease')} goto from_away_${port}`,
-      // The local fence is down, and the local app uses no cluster label. The app would close a connection that the
-      // peer's fence has labelled, so let that connection wait for the local fence. The SYN-ACK carries the DSCP mark
-      // `away`, which tells the peer that the local fence is down. The peer's later connections then bypass its own
-      // fence, and arrive unlabelled.
+      // The local fence is down, and the local app uses no cluster label. The peer's fence has labelled this
+      // connection, so the app would close it. Let the connection wait for the local fence instead. The SYN-ACK carries
+      // the DSCP mark `away`, which tells the peer that the local fence is down. The peer's kernel then sends later
+      // connections past the peer's fence, so they arrive unlabelled.
       ...both(({ ip, v }) => [
         `${is('unlabelled')} meta l4proto tcp ${ip} dscp { ${DSCP.translated}, ${DSCP.late} } ${ip} saddr @members${v}_${port} return`,
       ]),

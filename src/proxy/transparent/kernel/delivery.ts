@@ -27,8 +27,8 @@ const RETRY_MS = 20;
 export interface DeliveryOptions {
   readonly clock: Clock;
   /**
-   * Returns the member addresses to test. They come from DNS or gossip, or from the state file after a boot. With
-   * `whenDown: closed`, they come only from DNS.
+   * Returns the member addresses to test. They normally come from DNS or gossip. After a boot, they come from the state
+   * file. With `whenDown: closed`, they come only from DNS.
    */
   members(): readonly string[];
   /**

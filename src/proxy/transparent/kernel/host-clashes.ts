@@ -25,12 +25,12 @@ function firstRival(rules: readonly IpRule[]): IpRule | undefined {
 }
 
 /**
- * Returns the preference that puts Ringfence's routing rule before all competing rules, or undefined if the rule is
- * already ahead of them.
+ * Returns the preference number that puts Ringfence's routing rule before all competing rules. Lower numbers come
+ * first. Returns undefined if the rule is already ahead, or if a competing rule has the number 0.
  *
  * Programs such as wg-quick add rules without a preference, and each of those rules gets the number just below the
- * lowest one in use. They would lose their order if no lower numbers were left. So this function returns the highest
- * preference that works.
+ * lowest one in use. Those rules would lose their order if no lower numbers were left. So this function returns the
+ * largest number that works.
  */
 export function preferenceToTake(rules: readonly IpRule[]): number | undefined {
   const rival = firstRival(rules)?.priority ?? MAIN_PREFERENCE;

@@ -64,8 +64,8 @@ export interface InterceptResult {
    */
   readonly limit?: string | undefined;
   /**
-   * Describes a conflict with another program that appeared after the rules were first installed. Set only if the fence
-   * runs on a host rather than in a pod.
+   * Describes a conflict with another program on the host. The rules were installed despite the conflict, because the
+   * member may already depend on them. Never set for a fence in a pod.
    */
   readonly clash?: string | undefined;
   /**
@@ -360,7 +360,8 @@ function namespaceFacts(): NamespaceFacts {
   const sysctls = '/proc/sys/net/core';
   return {
     netns: readlinkSync('/proc/thread-self/ns/net'),
-    // Only the initial namespace has netdev_max_backlog. Every namespace has somaxconn.
+    // Only the host's initial network namespace has the sysctl netdev_max_backlog. Every network namespace has
+    // somaxconn, so if that is missing too, the result is unknown.
     initialSysctls:
       existsSync(`${sysctls}/netdev_max_backlog`) || (existsSync(`${sysctls}/somaxconn`) ? false : undefined),
     devices: physicalInterfaces(),

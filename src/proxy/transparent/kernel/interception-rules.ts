@@ -140,9 +140,9 @@ function outboundTcpChain(options: Interception): string {
     ...returnIfPortTaken(options),
     ...hold.outputTcp,
     `tcp dport ${ports} meta mark set ${toFence}`,
-    // Any other segment that the app sends from its gossip port belongs to a connection that bypasses the fence,
-    // because it predates the rules or has lost its conntrack mark. Except at `observe`, redirect it to the fence
-    // instead of letting it out.
+    // If a segment from the app's gossip port gets this far, its connection bypasses the fence. The connection either
+    // predates the rules or has lost its conntrack mark. Unless the stage is `observe`, redirect the segment to the
+    // fence instead of letting it out.
     ...fences.map(
       ({ port }) => `tcp sport ${port} meta skuid != ${uid} ${hold.unlessObserving(port)}meta mark set ${toFence}`,
     ),
@@ -150,8 +150,8 @@ function outboundTcpChain(options: Interception): string {
 }
 
 /**
- * Returns the chain that delivers packets to one fence. tproxy finds the fence's socket: that of an established
- * connection, or else its listener. The rules after tproxy apply if there is no such socket.
+ * Returns the chain that delivers packets to one fence. tproxy looks for the fence's socket for an established
+ * connection, and falls back to the fence's listening socket. The rules after tproxy apply if neither socket exists.
  */
 function fenceChain({ fences, hold }: Interception, fence: InterceptedFence): string {
   const { port, proxyPort } = fence;

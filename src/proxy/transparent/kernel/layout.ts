@@ -24,7 +24,10 @@ export interface Marks {
   /**
    * The mark of the command packets that the fence sends to the kernel fallback (hold/messages.ts). If the fallback is
    * not installed, the nftables rules would treat a command marked `toFence` as gossip, and redirect it to the fence.
-   * So commands have their own mark. As an exception, commands about a member use `toFence`.
+   * So commands have their own mark.
+   *
+   * A command about one member is an exception. It is sent to that member's address, so it needs `toFence` to be routed
+   * to lo.
    */
   readonly toRules: number;
 }

@@ -1,7 +1,8 @@
 /**
- * The nftables sets of a pod's own addresses. Many node images lack the FIB modules, so the rules use these sets to
- * decide whether a destination is local. The rules add missing addresses themselves (pod-hooks.ts), and an address
- * stays until the rules are replaced. `intercept --print` leaves the sets empty.
+ * The nftables sets of a pod's own addresses. The rules use these sets to decide whether a destination is local,
+ * because many node images lack the kernel modules for nftables' `fib` lookup. The rules add missing addresses
+ * themselves (pod-hooks.ts), and an address stays until the rules are replaced. `intercept --print` leaves the sets
+ * empty.
  */
 import { FAMILIES } from '../hold/rule-parts.ts';
 
@@ -17,8 +18,8 @@ export const IS_FOR_POD = [
 ];
 
 /**
- * Returns the lines of an nftables file that fill the sets. If an address is not in its set, the rules drop the first
- * packet for that address.
+ * Returns the lines of an nftables file that add the pod's addresses to the sets `own4` and `own6`. If an address is
+ * missing from its set, the rules drop the first packet for that address.
  */
 export function addOwnAddresses(table: string, addresses: readonly string[]): readonly string[] {
   return addresses.map((address) => `add element ${table} own${address.includes(':') ? 6 : 4} { ${address} }`);

@@ -25,7 +25,7 @@ export interface PodHookOptions {
    * the only process that tests these nftables rules (proof.ts).
    */
   readonly marksSockets?: boolean;
-  /** Whether the rules apply only to traffic that stays in the namespace. */
+  /** Whether the rules are installed only for a test. They then apply only to the pod's loopback interface. */
   readonly isTrial?: boolean;
 }
 
@@ -60,9 +60,9 @@ function inboundHooks({ fences, marksSockets, isTrial }: PodHookOptions): readon
   const own = ownPorts(fences);
   const toFence = markText(POD_LAYOUT.marks.toFence);
   const trialLimit = isTrial ? ['iif != "lo" return'] : [];
-  // A gateway tests these rules by dialling the app from the proxy port (proof.ts). The rules should mark the app's
-  // reply, so that it goes to the fence. A reply that reaches this rule has no mark, so drop it to make the test fail.
-  // No other traffic matches this rule.
+  // A gateway tests the nftables rules by dialling the app from the proxy port (proof.ts). If the rules work, they mark
+  // the app's reply and send it to the fence. The rule below sees only a reply that was not marked, and drops it so
+  // that the test fails. It matches no other traffic.
   const proxyPorts = portSet(fences.map(({ proxyPort }) => proxyPort));
   const unmarkedAnswers = marksSockets ? [`tcp sport ${own} tcp dport ${proxyPorts} drop`] : [];
   return [
@@ -77,8 +77,9 @@ function inboundHooks({ fences, marksSockets, isTrial }: PodHookOptions): readon
     chain('from_lo', [`meta mark ${toFence} goto from_app`, ...unmarkedAnswers]),
     chain('from_network', [
       ...FAMILIES.map(({ ip, v }) => `${ip} daddr @own${v} goto from_peer`),
-      // The destination is not a known address of the pod. Mark the packet, so that `pod_delivered` can drop it if it
-      // turns out to be local and not forwarded. Do not overwrite another program's mark.
+      // The destination is not a known address of the pod. The kernel may forward the packet, or deliver it locally.
+      // Mark the packet, so that the `pod_delivered` chain can drop it if it is delivered locally. Do not overwrite
+      // another program's mark.
       `meta mark 0x0 meta mark set ${markText(UNKNOWN_ADDRESS_MARK)}`,
     ]),
   ];
@@ -141,9 +142,10 @@ function unknownAddressGuard(fences: readonly Ports[], hold: HoldRules): readonl
       ...isInboundGossip(fences).map((isGossip) => `${isGossip} goto check_address`),
     ]),
     chain('check_address', [
-      // Gossip skips the fence if the `from_network` chain does not know its destination. Detect this by checking both
-      // the packet mark and the set of the pod's addresses. Neither check is enough alone. Another program may have
-      // cleared the mark, and another CPU may have added the address to the set in the meantime.
+      // If the `from_network` chain does not recognise a packet's destination address, the packet bypasses the fence.
+      // To detect such a packet, check both its mark and the set of the pod's addresses. Neither check is enough alone.
+      // Another program may have cleared the mark, and another CPU may have added the address to the set in the
+      // meantime.
       `meta mark ${markText(UNKNOWN_ADDRESS_MARK)} goto unknown_address`,
       ...FAMILIES.map(({ ip, v }) => `${ip} daddr @own${v} return`),
       'goto unknown_address',

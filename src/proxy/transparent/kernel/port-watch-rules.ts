@@ -87,13 +87,14 @@ export function portWatchChains(fences: readonly Ports[], isHost: boolean): stri
       isLocal.map((condition) => `${condition} goto redirected`),
     ),
     chain('redirected', [`${IS_PROBE} goto probe_was_taken`, 'goto gossip_was_taken']),
-    // A probe has detected this interception, so later probes will also detect when it stops. Clear `gossip_taken`.
-    // Otherwise the port would stay marked as intercepted for up to GOSSIP_TIMEOUT after the interception has stopped.
+    // Another program has intercepted a probe SYN, so later probes will also show when that program stops intercepting.
+    // `gossip_taken` is then not needed, so clear it. Otherwise the port would stay marked as intercepted for up to
+    // GOSSIP_TIMEOUT too long.
     chain('probe_was_taken', [`update @probe_taken { ${FACT} }`, `delete @gossip_taken { ${FACT} }`, 'drop']),
     chain('gossip_was_taken', [
-      // This SYN is the first sign of the interception. Ringfence's rules were still redirecting TCP when it arrived,
-      // so they have already redirected it to the fence. Drop the SYN. The sender retransmits it after a second, and
-      // the new SYN goes only to the other program.
+      // This SYN is the first sign that another program intercepts the gossip port. Ringfence's rules were still active
+      // when the SYN arrived, so they have already redirected it to the fence. Drop the SYN. The sender retransmits it
+      // after a second, and the new SYN goes only to the other program.
       `${isFree} update @gossip_taken { ${FACT} } drop`,
       `${FACT} != @probe_taken update @gossip_taken { ${FACT} }`,
     ]),

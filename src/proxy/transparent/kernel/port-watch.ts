@@ -98,9 +98,11 @@ export class PortWatch {
   }
 
   /**
-   * Whether Ringfence's rules are installed. Without them, a probe would leave the namespace. A query is a datagram
-   * that the rules drop if the answer is yes. This method asks both "is the port taken?" and "is the port free?".
-   * Ringfence's rules drop exactly one of the two datagrams, whereas another program's firewall drops both or neither.
+   * Whether Ringfence's rules are installed. Without them, a SYN probe would leave the network namespace.
+   *
+   * To ask the rules a question, the fence sends a datagram, which the rules drop if the answer is yes. This method
+   * asks both "is the port taken?" and "is the port free?". Ringfence's rules drop exactly one of the two datagrams,
+   * whereas another program's firewall drops both or neither.
    */
   #hasRules(): boolean {
     return this.#ask(QUESTION.isTaken) !== this.#ask(QUESTION.isFree);

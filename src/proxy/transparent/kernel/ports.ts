@@ -1,4 +1,4 @@
-/** The ports of a namespace's fences, and the names that depend on them, in nft syntax. */
+/** Builds the port sets and counter names for the fences in one network namespace, in nft syntax. */
 import { portSet } from '../hold/rule-parts.ts';
 
 export interface Ports {

@@ -26,9 +26,9 @@ import { IPPROTO_TCP, sendSynProbe } from './syn-probe.ts';
 const POLLS_MAX = 15;
 const POLL_MS = 20;
 /**
- * How many other members the test probes, if the ring has that many. It probes one more if the pod's own address is not
- * among the first members listed. Traffic with other pods counts as blocked only if it is blocked for all probed
- * members, because a firewall rule for one address must not disable the fence.
+ * The test takes the first PEERS_MAX + 1 members and probes all of them except the pod itself. Traffic with other pods
+ * counts as blocked only if it is blocked for all probed members, because a firewall rule for one address must not
+ * disable the fence.
  */
 const PEERS_MAX = 4;
 
@@ -47,7 +47,10 @@ export interface ProofOptions extends Pick<TransparentOptions, 'port' | 'proxyPo
   readonly gossipFamilies: readonly Family[];
   /** The IP addresses of the ring's members, which may include this pod's own address. */
   readonly members: readonly string[];
-  /** Runs the fence's self-test. The result maps each IP family that failed to a description of the problem. */
+  /**
+   * Runs the fence's self-test, which checks that the rules deliver an intercepted datagram to the fence. The result
+   * maps each IP family that failed to a description of the problem.
+   */
   selfTest(): Promise<ReadonlyMap<Family, string>>;
 }
 
@@ -97,9 +100,9 @@ function refuseUnclearTest(options: ProofOptions): void {
 }
 
 /**
- * Checks the routes to a neighbouring address and to a distant host. Traffic with the app's fwmark must be routed to
- * lo. Traffic with the fence's fwmark must take the same route as traffic without a fwmark. Two routes count as the
- * same if they have the same MTU.
+ * Checks the routes to a neighbouring address and to a distant host. The app's traffic and the fence's traffic carry
+ * different fwmarks. The app's traffic must be routed to the loopback interface, so that it reaches the fence. The
+ * fence's traffic must take the same route as unmarked traffic. Two routes count as the same if they have the same MTU.
  */
 function routeProblem(calls: Syscalls, { family, bytes }: OwnAddress): string | undefined {
   const mtuTo = (address: Uint8Array, mark: number) => mtuOf(calls, family, sockaddr(address, 1), mark);

@@ -45,13 +45,13 @@ export interface FencePorts extends Ports {
   /** The fence's name. It is written into the rules, to distinguish them from the rules of another installation. */
   readonly fence: string;
   /**
-   * What the rules do while the fence is down. Only `open` is built into the rules, and passes all traffic. For the
-   * other values, the running fence sets flags in the kernel (hold/messages.ts).
+   * What the rules do while the fence is down. With `open`, the generated rules let all traffic pass. The other values
+   * take effect through flags that the running fence sets in the kernel (hold/messages.ts).
    */
   readonly whenDown?: HoldSettings['whenDown'];
   /**
-   * If set, all traffic passes while the fence is down, until the fence reports to the kernel that it has left
-   * `observe`.
+   * Whether the fence starts at `observe`. If so, the rules let all traffic pass while the fence is down. They stop
+   * doing that once the fence tells the kernel that it has moved to a higher stage.
    */
   readonly isObserving?: boolean;
   /**
@@ -64,8 +64,8 @@ export interface FencePorts extends Ports {
   /** On a host, the networks on the fence's allowlist. They identify the interfaces that carry the ring's gossip. */
   readonly cidrs?: readonly Cidr[];
   /**
-   * Whether the stage is `accept` or higher. At those stages the member may depend on its fence. So on a host, a
-   * conflict with another program then causes only a warning.
+   * Whether the stage is `accept` or higher, where the member may depend on its fence. On a host, Ringfence normally
+   * refuses to install rules that conflict with another program. If this is set, it installs them and only warns.
    */
   readonly isAdvanced?: boolean;
 }
@@ -182,7 +182,7 @@ export const routeDelete = (layout: Layout) => [
   ...(layout === POD_LAYOUT ? ['proto', `${layout.protocol}`] : []),
 ];
 
-/** Returns the installation as a shell script, for `--print`. */
+/** Returns a shell script that installs the rules and routes, for `--print`. */
 export function renderRules(options: InterceptOptions): string {
   const commands = FAMILY_FLAGS.flatMap((family) =>
     routingCommands(layoutOf(options)).map((command) => [family, ...command]),
@@ -241,8 +241,9 @@ export function renderRemoval(): string {
 }
 
 /**
- * Returns an nftables file that stops intercepting gossip, so that all gossip passes. It keeps only the rules that
- * detect another program on the gossip ports. The results that those rules have already recorded are kept too.
+ * Returns an nftables file that stops intercepting gossip, so that all gossip passes. The file keeps only the rules
+ * that detect whether another program uses the gossip ports (port-watch-rules.ts). It also keeps what those rules have
+ * recorded so far.
  */
 export function renderWatchOnly(fences: readonly FencePorts[], podAddresses: readonly string[]): string {
   const table = `inet ${TABLE}`;

@@ -21,7 +21,7 @@ export const LOOPBACK = { 4: '127.0.0.1', 6: '::1' } as const;
 export const NONCE_BYTES = 24;
 /** The first bytes of every nonce. */
 const MARK = new TextEncoder().encode('selftest');
-/** This many leading bytes of a nonce are the same in all tests of one fence. */
+/** The length of the nonce prefix that identifies a fence. All self-tests of that fence use the same prefix. */
 const FENCE_BYTES = 16;
 /**
  * During a gateway handover, the old and the new process share the proxy port, so each may receive the other's test
@@ -100,8 +100,9 @@ export function sendSelfTest(calls: Syscalls, family: 4 | 6, port: number, nonce
   let fd = -1;
   try {
     const reference = mtuOf(calls, family, sockaddr(parseAddress(LOOPBACK[family]) as Uint8Array, port), 0);
-    // Check that marked traffic is routed to lo, by comparing the route's MTU with that of lo, which no other link has.
-    // The test datagram cannot check this, because its socket is bound to lo whatever the routing rules say.
+    // Check that marked traffic is routed to lo. No other interface has the same MTU as lo, so compare the route's MTU
+    // with lo's. The test datagram cannot check the routing, because its socket is bound to lo whatever the routing
+    // rules say.
     if (mtuOf(calls, family, to, calls.marks.toFence) !== reference)
       return `the routing rule for fwmark ${markText(calls.marks.toFence)} is missing`;
     fd = calls.socket(family, SOCK_DGRAM);

@@ -11,8 +11,8 @@ export interface Diallers<S extends Resettable> {
   /** `from` is the local address to use. If it is undefined, the kernel chooses one. */
   plain(to: Endpoint, from?: string): S;
   /**
-   * Connects to the app from the address of `peer`. It avoids the source ports that the peer itself is using, for which
-   * `busy` returns true.
+   * Connects to the app from the address of `peer`. `busy` returns true for the source ports that the peer itself is
+   * using, and the connection avoids those ports.
    */
   asPeer(peer: string, app: Endpoint, busy: (port: number) => boolean): S;
 }

@@ -460,8 +460,8 @@ export class RawSocket implements StreamSocket, Watched, Deferred {
 const READ_BYTES = 64 * 1024;
 
 /**
- * How many times one socket may splice READ_BYTES before other sockets are served. This many splices cost less than one
- * ordinary read, which copies the data.
+ * The maximum number of consecutive splices for one socket, each of up to READ_BYTES. Other sockets are served after
+ * that. Together, these splices still cost less than one ordinary read, which copies the data.
  */
 const MOVES_MAX = 4;
 /** The errors that splice returns if a sandbox forbids it or memory is short. They leave the connection intact. */

@@ -137,8 +137,9 @@ export class EngineFence {
   #stopping = false;
   #dead = false;
   /**
-   * The sequence number of the last peer lookup that the engine thread has requested. `answered` includes this number
-   * in its reply. The engine thread can then tell that the reply does not cover any later request.
+   * The sequence number of the last peer lookup that the engine thread has requested. The `answered()` method sends
+   * this number back when it reports that lookups have finished. The engine thread then knows that the report does not
+   * cover lookups with higher numbers.
    */
   #asked = 0;
   #revision = 0;

@@ -85,9 +85,7 @@ export type FromFence =
   | { readonly type: 'fault'; readonly fault: Fault }
   /** Asks the main thread to read the inspection queues soon. One such message covers the queues of all fences. */
   | { readonly type: 'inspect' }
-  /**
-   * The fence has seen on the members' TCP streams that they now encrypt with `key`, which is one of PayloadRules.keys.
-   */
+  /** The members now encrypt their TCP streams with `key`, which is one of PayloadRules.keys. */
   | { readonly type: 'ring_key'; readonly key: Uint8Array }
   | ({ readonly type: 'self_test' } & TestResult)
   /** The fence's sockets are closed. */

@@ -1,6 +1,6 @@
 /**
- * A fence in the engine thread. Its rules, its table of peers and its counters are built from the main thread's
- * messages.
+ * The part of a fence that runs in the engine thread, which forwards the traffic. It builds its rules, its table of
+ * peers and its counters from the main thread's messages.
  */
 
 import { type OtherPods, otherPodsOf, type PodScope } from '../../../core/gossip/merge/other-pods.ts';
@@ -55,7 +55,10 @@ export interface WorkerFence {
   readonly start: FenceStart;
   readonly context: FenceContext;
   readonly status: FenceStatus;
-  /** The flood guard, which filters the fence's UDP sockets. Stop the guard before closing the sockets. */
+  /**
+   * During a flood, this guard makes the kernel drop most foreign packets at the fence's UDP sockets. Stop the guard
+   * before closing the sockets.
+   */
   readonly flood: FloodGuard;
   /** The rejections that are reported to the main thread. */
   readonly reports: PacedReports<Rejection>;
@@ -67,9 +70,9 @@ export interface WorkerFence {
   /** Whether the frames in the inspection queues should be read soon. */
   isUrgent(): boolean;
   /**
-   * A frame may be queued while the fence looks up who its peer is. This method evaluates the frames that have waited
-   * too long by `nowMs`, a time on the loop's clock. Returns the next deadline on that clock, or undefined if no frame
-   * is waiting.
+   * A frame may be queued while the fence looks up who its peer is. This method evaluates the queued frames whose
+   * deadline has passed. `nowMs` is the current time on the loop's clock. Returns the next deadline on that clock, or
+   * undefined if no frame is waiting.
    */
   expire(nowMs: number): number | undefined;
 }

@@ -16,9 +16,9 @@ import type { FenceStart, FromFence, FromWorker, ToWorker } from './messages.ts'
 import { createWorkerFence, type WorkerFence, type WorkerThread } from './worker-fence.ts';
 
 /**
- * The minimum interval between updates of the fences' status in shared memory. Updates are limited because there may be
- * a hundred fences. The loop never wakes just for an update. So an update may wait until a fence next wakes the loop to
- * tell the kernel that it is still running (hold/lease.ts).
+ * The minimum interval between updates of the fences' status in shared memory. The limit is needed because there may be
+ * a hundred fences. The loop never wakes just for an update, so an update can be late. But fences wake the loop
+ * regularly anyway, to tell the kernel that they are still running (hold/lease.ts).
  */
 const PUBLISH_MS = 100;
 /**
@@ -38,7 +38,7 @@ class EngineWorker {
   readonly #thread: WorkerThread;
   readonly #wakeFd: number;
   readonly #fences = new Map<number, OpenFence>();
-  /** Fences with frames that wait for a lookup. */
+  /** The fences that have queued frames while they look up who a peer is. */
   readonly #waiting = new Map<number, WorkerFence>();
   #stopped = false;
   /** Whether a message may be waiting. */
@@ -78,7 +78,8 @@ class EngineWorker {
     this.#publishedMs = nowMs;
     const open = [...this.#fences.values()];
     for (const { sockets } of open) sockets.publish();
-    // One message is enough: inspection reads the frames of all fences.
+    // If any fence has frames that should be inspected soon, notify the main thread. One message is enough, because the
+    // main thread then reads the inspection queues of all fences.
     open.find(({ fence }) => fence.isUrgent())?.fence.post({ type: 'inspect' });
   }
 
@@ -86,7 +87,10 @@ class EngineWorker {
     this.#port.postMessage(message);
   }
 
-  /** Evaluates the frames whose wait has timed out. Returns how long the loop may block. */
+  /**
+   * Frames may be queued while a fence looks up who their peer is. Evaluates the frames that have been queued for too
+   * long. Returns how long the loop may block.
+   */
   #waitMs(): number {
     const nowMs = performance.now();
     let waitMs = WAIT_MAX_MS;

@@ -33,7 +33,7 @@ export class QueuedDatagram implements ReceivedDatagram {
     return Math.floor(Math.random() * 2 ** 32);
   }
 
-  /** Whether `filter` passes datagram `i` of the batch, which must have come from the network. */
+  /** Whether `filter` allows datagram `i` of the batch. Call this only for a datagram that came from the network. */
   passes(filter: Uint32Array, i: number): boolean {
     const received = this.#received;
     const sockaddrAt = received.sourceAt(i);

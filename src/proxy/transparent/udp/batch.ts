@@ -23,11 +23,11 @@ export const BATCH_SIZE = 64;
  * to 257 bytes) there.
  */
 const HEADROOM_BYTES = 320;
-/** No UDP payload is longer, so none is truncated. */
+/** The space for one received payload. Any UDP payload fits, so the kernel never truncates one. */
 const PAYLOAD_BYTES = 65_536;
 /**
- * The distance between two payloads. It is not a power of two, because all payloads would then compete for a few CPU
- * cache lines.
+ * The distance from the start of one payload to the start of the next. If it were a power of two, all payloads would
+ * compete for a few CPU cache lines.
  */
 const PAYLOAD_STRIDE_BYTES = HEADROOM_BYTES + PAYLOAD_BYTES + 128;
 

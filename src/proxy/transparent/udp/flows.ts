@@ -43,9 +43,9 @@ export class Flows {
   }
 
   /**
-   * A quick check that creates no flow. Returns true if the sockaddr at index `at` of `words` is the destination of the
-   * latest inbound flow. Any datagram to that address is inbound, whoever sent it. A result of false does not mean that
-   * the datagram is outbound.
+   * Checks quickly whether a datagram is inbound, without creating a flow. The datagram's destination is the sockaddr
+   * at index `at` of `words`. Returns true if the latest inbound flow has the same destination, because every datagram
+   * to that address is inbound. If this returns false, the datagram may still be inbound.
    */
   isInboundTo(words: Int32Array, at: number): boolean {
     const flow = this.#lastInbound;
@@ -192,8 +192,8 @@ class FlowTable {
   }
 
   /**
-   * Adds a flow. It replaces any flow with the same remote address, or else the least recently used flow if the table
-   * is full.
+   * Adds a flow. If an existing flow has the same remote address, the new flow replaces it. Otherwise, if the table is
+   * full, the least recently used flow is evicted.
    */
   add(flow: Flow): void {
     const { words } = flow.remote;

@@ -42,7 +42,10 @@ export interface FlowHeaders {
   readonly udpSum: number;
   /** The partial IPv4 header checksum over all fields except length, identification and fragment offset. */
   readonly ipSum: number;
-  /** Whether packets up to MTU_EVERYWHERE are sent without a UDP checksum and without a unique identification. */
+  /**
+   * Whether packets of up to MTU_EVERYWHERE bytes are sent without a UDP checksum, and with a constant in the IPv4
+   * Identification field.
+   */
   readonly bare: boolean;
 }
 
@@ -63,9 +66,9 @@ const KERNELS_ID = 0;
 /**
  * Precomputes the header fields of a flow. `source` and `destination` have 16 bytes each, and the same family.
  *
- * `stays` means that the fence delivers the datagrams over this host's lo, and that the kernel has already verified
- * them on arrival. Over IPv4, such datagrams need no checksum (RFC 768). They are never fragmented, so they need no
- * unique identification either (RFC 6864).
+ * `stays` is true if the datagrams stay on this host: the kernel verified them on arrival, and the fence delivers them
+ * over the loopback interface. Over IPv4, such datagrams need no checksum (RFC 768). They are never fragmented, so they
+ * need no unique value in the Identification field either (RFC 6864).
  *
  * Datagrams above MTU_EVERYWHERE always get a checksum and an identification. The kernel may still send them to another
  * host and fragment them, because of DNAT or an address that has just moved. Without a checksum, the receiver could

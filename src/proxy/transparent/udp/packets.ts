@@ -109,7 +109,10 @@ export function openPackets(fence: WorkerFence): OpenPackets {
 /** How many batches are read from one socket before other sockets are served. */
 const BATCHES_PER_TURN = 8;
 
-/** The rate limit on fault reports for failed sends. The counters include all failures. */
+/**
+ * The rate limit for reporting failed sends as faults. The drop counters include every failure, whether or not it is
+ * reported.
+ */
 const FAULT_BURST = 5;
 const FAULTS_PER_SECOND = 0.1;
 

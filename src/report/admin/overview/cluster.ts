@@ -27,8 +27,9 @@ const NO_KNOCKS: ForeignTraffic = { kind: 'none', head: '', text: '', short: '' 
 export function verdictOverCluster(own: Verdict, id: string, gateway: GatewayState | undefined): Verdict {
   const ring = clusterRings(gateway).find((one) => one.id === id);
   if (ring === undefined) return own;
-  // The leader's verdict predates a stage change on this node. A healthy verdict describes the protection at the old
-  // stage, so discard it. Keep a verdict that reports a problem, which may still apply.
+  // This node may have changed stage since the leader assessed the ring. If the leader found the ring healthy, that
+  // verdict applies only to the old stage, so discard it. If the leader found a problem, keep the verdict, because the
+  // problem may still exist.
   if (ring.isOutdated && HEALTHY_KINDS.includes(ring.verdict.kind)) return own;
   // An idle fence, whose app does not gossip, knows nothing about its ring. So its verdict never takes precedence.
   return own.code !== 'idle' && worstFirst(own, ring.verdict) < 0 ? own : verdictOf(ring);

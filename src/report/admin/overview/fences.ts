@@ -47,8 +47,8 @@ export function factsOf(fences: readonly FenceState[], marks: Marks | undefined)
 }
 
 /**
- * Returns the figures about the kernel fallback, which handles gossip while a fence is down. They are shown even when
- * they cause no finding.
+ * Returns the fences' recent downtime, and the number of members whose DSCP marks arrive. Both concern the kernel
+ * fallback, which handles gossip while a fence is down. They are shown even if there is no related finding.
  */
 function holdFacts(fences: readonly FenceState[], marks: Marks | undefined): RingOverview['facts'] {
   const away = downtimeOf(fences);

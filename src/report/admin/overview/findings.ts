@@ -16,7 +16,10 @@ export function showFinding(finding: Finding, isListed: boolean): ShownFinding {
   return { ...withFenceNames(finding), remedy, fences: finding.fences ?? [], isListed };
 }
 
-/** Formats findings, which must already be ranked. `said` is the verdict that is shown above them. */
+/**
+ * Formats findings, which must already be ranked. `said` is the ring's verdict, the headline that is shown above the
+ * findings.
+ */
 export function aboutFindings(
   all: readonly Finding[],
   said?: Verdict,

@@ -102,8 +102,8 @@ function clustersOf(knockers: readonly RejectedSender[]): Cluster[] {
 }
 
 /**
- * `members` lists the ring's alive members whose frames were rejected for having no cluster label. These members may be
- * ours, so the text does not call them foreign.
+ * Builds the summary of foreign traffic. `members` lists the ring's alive members whose frames were rejected for having
+ * no cluster label. They may really belong to this ring, so the summary does not call them foreign.
  */
 function answerOf(ring: RingReading, outside: readonly Cluster[], members: readonly RejectedSender[]): ForeignTraffic {
   const { rejected, letIn } = totalOf([...outside, ...members]);

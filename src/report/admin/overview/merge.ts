@@ -148,9 +148,9 @@ function quarantineStep({ cluster, fences, lowest, members }: RingReading, isGat
 }
 
 /**
- * Returns a name pattern that matches all of `ours` and none of `theirs`. It uses the shortest prefix that ends at a
- * separator, so that it excludes as few future members as possible. The prefix has no characters that are special in
- * YAML or in a pattern.
+ * Returns a name pattern, such as `loki-*`, that matches all of `ours` and none of `theirs`. It uses the shortest
+ * prefix that ends at a separator, so that members added later are likely to match too. The prefix has no characters
+ * that are special in YAML or in a pattern.
  */
 export function namePattern(ours: readonly string[], theirs: readonly string[]): string | undefined {
   const [plain = ''] = /^[\w.-]*/.exec(ours[0] ?? '') ?? [];

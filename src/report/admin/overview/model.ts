@@ -77,7 +77,7 @@ export interface Answer<Kind extends string> {
   readonly kind: Kind;
   /** A heading without a full stop, such as "Gossip in tempo.prod is healthy and protected". */
   readonly head: string;
-  /** The sentences below the heading, such as "No unexpected senders in the last hour." May be empty. */
+  /** The sentences to display below `head`, such as "No unexpected senders in the last hour." May be empty. */
   readonly text: string;
   /** A few words, for a row in a list of rings. */
   readonly short: string;
@@ -95,8 +95,8 @@ export interface Answer<Kind extends string> {
  */
 export type Verdict = Answer<'own' | 'no_merge_seen' | 'unsure' | 'split' | 'merged' | 'cut_off'> & {
   /**
-   * The code of the ring's worst finding. Absent from the combined verdict of several rings, and from responses of
-   * earlier Ringfence releases.
+   * The code of the ring's worst finding. Omitted if the verdict combines several rings. Earlier Ringfence releases
+   * always omit this field.
    */
   readonly code?: string | undefined;
 };
@@ -108,8 +108,8 @@ export interface ShownFinding {
   readonly level: 'problem' | 'warning' | 'note';
   readonly text: string;
   /**
-   * Distinguishes the finding from others with the same code. Normally `text` does that, so this is set only if `text`
-   * contains figures that change.
+   * Distinguishes the finding from others with the same code. Set only if `text` contains figures that change.
+   * Otherwise `text` itself identifies the finding.
    */
   readonly subject?: string | undefined;
   readonly remedy: string | null;
@@ -180,7 +180,7 @@ export interface RingOverview {
   readonly notes: readonly string[];
   /** Details of the fence itself: its app, mode, allowlist and quarantine setting. */
   readonly facts: readonly { readonly name: string; readonly value: string }[];
-  /** When counting began. */
+  /** When the first of this process's fences in the ring began to observe its gossip. */
   readonly since: Time;
 }
 
@@ -323,8 +323,11 @@ export interface NextStep {
   /**
    * The body of a `POST /api/v1/stage` request that does the same as `command`. The request needs the headers
    * `content-type: application/json` and `authorization: Bearer TOKEN`. If the server refuses, it responds with `{
-   * error }` and a status of 400 or higher. A body with the `label` field addresses a whole ring, whose fences each
-   * accept or refuse separately. The server then responds with status 200 and `{ fences: [{ fence, stage, error? }] }`.
+   * error }` and a status of 400 or higher.
+   *
+   * The optional `label` field holds a ring's name, hex-encoded. With it, the request applies to all of this process's
+   * fences in that ring, and each fence accepts or refuses separately. The server then responds with status 200 and
+   * `{ fences: [{ fence, stage, error? }] }`.
    */
   readonly request: { readonly stage: StageName; readonly fence?: string; readonly label?: string };
 }

@@ -93,8 +93,8 @@ function stepAdvice(stage: Stage, { to, readiness: kind, against, againstTotal, 
   }
   const cut = against.map(({ objection }) => objection).filter(({ cuts }) => cuts);
   const names = nameList(cut.map(({ name, address }) => escapeText(name ?? address ?? 'the app behind the fence')));
-  // `against` lists the reasons not to advance, and may be truncated. The reasons that would cut off a member come
-  // first. So some of those can be missing only if `against` contains nothing else.
+  // `against` lists the reasons not to advance, and may be truncated. It starts with the members that would be cut off.
+  // So more such members can exist only if they fill the whole list.
   const atLeast = cut.length === against.length && againstTotal > cut.length ? 'at least ' : '';
   const text =
     cut.length === 0

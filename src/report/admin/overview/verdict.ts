@@ -19,8 +19,8 @@ const OPEN = {
 } as const;
 
 /**
- * Returns the headline text of the first finding that has one. `findings` must be sorted by rank. Later findings at
- * level `note` may have headlines too. Those appear nowhere else, so this function appends them.
+ * Returns the headline of the first finding that has one. `findings` must be sorted by rank. This function also appends
+ * the headlines of later findings at level `note`, because those headlines are shown nowhere else.
  */
 export function headlineOf(findings: readonly Finding[]): Verdict {
   const [first, ...others] = findings.flatMap(({ code, level, headline }) =>

@@ -1,4 +1,7 @@
-/** The tables of a ring: its members, the senders outside it, and the addresses that the fence remembers. */
+/**
+ * The web UI's three tables for a ring: the members, the senders that are not in the ring, and the peer addresses that
+ * the fence remembers.
+ */
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import type { Bounded, LastTime, MemberRow, PeerRow, UnknownPeer } from '../../admin/overview/model.ts';

@@ -22,7 +22,8 @@ export interface Row {
 }
 
 /**
- * An offset that starts with `0x` may be anywhere in the line, because a log may put a timestamp before tcpdump's rows.
+ * Matches a row whose offset is followed by a colon. An offset that starts with `0x` may be anywhere in the line,
+ * because a log may put a timestamp before tcpdump's rows.
  */
 const ROW_WITH_COLON = /(?:^\s*|(?:^|\s)0x)([0-9a-f]{4,16}):\s+(\S.*)$/i;
 const ROW = /^\s*(?:0x)?([0-9a-f]{4,16})(\s+)(([0-9a-f]{2,16})(?:\s.*)?)$/i;
@@ -56,7 +57,7 @@ export class Dump {
   readonly #hasText: boolean;
   readonly #rows: (readonly string[])[] = [];
   #size = 0;
-  /** The radixes that are consistent with all offsets so far. */
+  /** The offsets may be hexadecimal, decimal or octal. These are the radixes that fit all of the offsets so far. */
   #radixes: readonly number[];
   #isRepeating = false;
 
@@ -140,7 +141,10 @@ function sizeOf(groups: readonly string[] = []): number {
   return groups.reduce((sum, group) => sum + group.length / 2, 0);
 }
 
-/** How many words at the start of a row's text column may be mistaken for groups of digits. */
+/**
+ * A row often ends with a column that shows its bytes as text, and that text can look like hex digits. This is the
+ * maximum number of words in that column that may be mistaken for groups of digits.
+ */
 const TEXT_WORDS_MAX = 12;
 
 /** Returns a row's groups of digits without the text column, or undefined if other characters are mixed in. */

@@ -19,7 +19,10 @@ interface Packet {
   readonly isWhole: boolean;
 }
 
-/** Why bytes are not a packet. */
+/**
+ * The reasons why the input cannot be decoded as a packet: it is truncated or altered, is a capture file, comes from a
+ * TCP stream, or is not recognised.
+ */
 export type NoPacket = 'hex_cut' | 'hex_of_file' | 'hex_of_stream' | 'hex_unknown';
 
 export function recognise(bytes: Buffer): Packet | NoPacket {
