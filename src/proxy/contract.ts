@@ -94,7 +94,7 @@ export interface FenceRules {
 
 export interface KnownAddresses {
   readonly members: readonly string[];
-  readonly foreigners: readonly string[];
+  readonly foreign: readonly string[];
 }
 
 /** A period in which the fence was dead, frozen or short of CPU, so that the kernel fallback filtered its gossip. */

@@ -221,9 +221,9 @@ export async function playBare(play: Play): Promise<boolean> {
   );
   // Members may still list the dead green-2. The rings merge quickly, but members take several seconds to detect that
   // green-2 has died.
-  const living = new Set(names());
+  const alive = new Set(names());
   for (const pod of everyone()) {
-    const list = listOf(pod).map((name) => (living.has(name) ? name : `${name} (dead, not detected yet)`));
+    const list = listOf(pod).map((name) => (alive.has(name) ? name : `${name} (dead, not detected yet)`));
     narrator.say(done ? 'alarm' : 'plain', pod.spec.name, `${list.length} members in its list: ${list.join(' ')}`);
   }
   return done;

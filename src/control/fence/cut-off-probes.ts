@@ -36,7 +36,7 @@ export async function examine(
   const ofFence = await queryFence(fence, adoption, address);
   const isOurs = ofFence.fence === 'ours';
   if (!isOurs && ofFence.fence !== 'foreign' && hidesOurFence(fence, suspicion)) {
-    const cause = { code: 'refused', reason: 'peer_not_admitted', address, isTold: true } as const;
+    const cause = { code: 'refused', reason: 'peer_not_admitted', address, isReportedByPeer: true } as const;
     return { fence: 'ours', reportedCause: { cause, isApp: false } };
   }
   // A member can have two addresses, and gossip at only one of them. If gossip shows the member as alive, we may simply
@@ -136,7 +136,7 @@ function reportedCause(
   const refusal = refusals.find(({ address, isApp }) => isApp || adoption.own.has(address));
   if (refusal === undefined) return undefined;
   const { isApp, ...what } = refusal;
-  return { cause: { code: 'refused', ...what, isTold: true }, isApp: !isApp };
+  return { cause: { code: 'refused', ...what, isReportedByPeer: true }, isApp: !isApp };
 }
 
 /**

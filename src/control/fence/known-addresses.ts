@@ -1,7 +1,7 @@
 /**
  * Computes the addresses for the kernel fallback (the nftables rules that forward gossip while a fence is down). The
  * fallback allows the addresses that DNS or the API server lists, and this module adjusts that list in two ways.
- * `members` adds the alive members from gossip that are on the allowlist or have sent the ring's label. `foreigners`
+ * `members` adds the alive members from gossip that are on the allowlist or have sent the ring's label. `foreign`
  * blocks listed addresses that the fence knows to be foreign.
  */
 
@@ -27,8 +27,8 @@ export function knownAddresses(
   const listed = new Set(evidence.filter(({ admitted }) => admitted).map(({ address }) => address));
   // Never block an alive member's address. The evidence that the address is foreign may be about its previous owner.
   for (const address of members) listed.delete(address);
-  const foreigners = addressesOf([...evidence.filter(isBlocked), ...showedForeignLabel]);
-  return { members, foreigners: foreigners.filter((address) => listed.has(address)) };
+  const blocked = addressesOf([...evidence.filter(isBlocked), ...showedForeignLabel]);
+  return { members, foreign: blocked.filter((address) => listed.has(address)) };
 }
 
 function addressesOf(rows: readonly { readonly address: string }[]): readonly string[] {

@@ -104,7 +104,7 @@ const PINGED_MAX = 16;
 
 interface ForeignMemberWatchOptions {
   readonly gossip: Pick<GossipView, 'foreignMembers'>;
-  readonly fleet: Pick<Fleet, 'queryNewMembers' | 'guarded'>;
+  readonly fleet: Pick<Fleet, 'queryNewMembers' | 'fencedMembers'>;
   members(): Parameters<Fleet['queryNewMembers']>[0];
   /**
    * The probe that pings a suspected foreign member by name. Create it with an empty `secondaryChecks`, so that only a
@@ -148,7 +148,7 @@ export function createForeignMemberWatch({
   };
   const probeMembers = async (): Promise<void> => {
     await Promise.all([pingSuspects(), fleet.queryNewMembers(members())]);
-    for (const { member, address, label, atMs } of fleet.guarded())
+    for (const { member, address, label, atMs } of fleet.fencedMembers())
       foreignMembers.guarded(member, address, label, atMs);
   };
   let running: Promise<void> | undefined;

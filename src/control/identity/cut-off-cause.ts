@@ -17,10 +17,15 @@ export type Cause =
   | { readonly code: 'unfenced'; readonly endsAt: Stage }
   | { readonly code: 'stages_apart'; readonly lower: Stage; readonly higher: Stage }
   /**
-   * A fence rejects frames from or to `address`. `isTold` is set if the rejecting fence is the other member's, and has
+   * A fence rejects frames from or to `address`. `isReportedByPeer` is set if the rejecting fence is the other member's, and has
    * told our fence about the rejections.
    */
-  | { readonly code: 'refused'; readonly reason: RejectReason; readonly address: string; readonly isTold?: true }
+  | {
+      readonly code: 'refused';
+      readonly reason: RejectReason;
+      readonly address: string;
+      readonly isReportedByPeer?: true;
+    }
   /**
    * A member's fence is down, and the nftables rules that it left behind drop the gossip. `address` is that member's
    * address, and is set only if our own app is the one that is cut off.

@@ -37,7 +37,7 @@ function hasEnded(cause: Cause, { stage, isAddressShared }: CurrentFacts): boole
     case 'stages_apart':
       return stage !== cause.lower && stage !== cause.higher;
     case 'refused':
-      return cause.reason === 'peer_foreign' && !cause.isTold && !isAddressShared;
+      return cause.reason === 'peer_foreign' && !cause.isReportedByPeer && !isAddressShared;
     case 'fence_away':
     case 'join_lost':
       return false;
@@ -49,5 +49,5 @@ function hasEnded(cause: Cause, { stage, isAddressShared }: CurrentFacts): boole
  * can look alive while it is cut off.
  */
 function affectsAliveMembers(cause: Cause): boolean {
-  return cause.code === 'unfenced' || cause.code === 'stages_apart' || 'isTold' in cause;
+  return cause.code === 'unfenced' || cause.code === 'stages_apart' || 'isReportedByPeer' in cause;
 }

@@ -255,7 +255,7 @@ export class CutOffWatch {
       tracked.lastMs - diagnosedSinceMs >= CUT_OFF_MS[ours === 'likely' ? 'confirmUnprovenAfter' : 'confirmAfter'];
     // If the other member's fence told us the cause of the cut-off, record the cut-off at once. That fence has already
     // waited to confirm the cause.
-    if (hasLasted || 'isTold' in found.cause || cutOff !== undefined)
+    if (hasLasted || 'isReportedByPeer' in found.cause || cutOff !== undefined)
       tracked.cutOff = { ...found, address, hasLastingProof };
   }
 }

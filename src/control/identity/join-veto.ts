@@ -64,9 +64,9 @@ export interface Veto {
   readonly key?: string;
 }
 
-export function vetoOf(standing: Ownership): 'foreign' | 'misnamed' | undefined {
-  if (standing.is === 'foreign') return 'foreign';
-  return standing.isMisnamed ? 'misnamed' : undefined;
+export function vetoOf(ownership: Ownership): 'foreign' | 'misnamed' | undefined {
+  if (ownership.is === 'foreign') return 'foreign';
+  return ownership.isMisnamed ? 'misnamed' : undefined;
 }
 
 /**
@@ -87,12 +87,12 @@ export function vetoOfLateJoin(
   otherLabel?: string,
 ): Veto | undefined {
   const codeOf = (name: string, address: string | undefined, hasOwnName = false) => {
-    const standing = facts.ownershipOf(name, address);
-    if (standing.is !== 'foreign' || standing.by !== 'label' || standing.isMisnamed) return vetoOf(standing);
+    const ownership = facts.ownershipOf(name, address);
+    if (ownership.is !== 'foreign' || ownership.by !== 'label' || ownership.isMisnamed) return vetoOf(ownership);
     // Our own pods can also appear under another cluster label, in two cases. A rolling update may be changing our
     // label. Or our pods may have gossiped with another ring before they had fences, and that ring still mentions them.
-    const mayBeOurs = hasOwnName || facts.isListed(address as string) || hexOf(standing.label) === otherLabel;
-    return mayBeOurs ? undefined : vetoOf(standing);
+    const mayBeOurs = hasOwnName || facts.isListed(address as string) || hexOf(ownership.label) === otherLabel;
+    return mayBeOurs ? undefined : vetoOf(ownership);
   };
   const oursIn = ({ members }: RingHalf) => members.filter(({ name, address }) => codeOf(name, address) === undefined);
   const ours = [here, there].flatMap(oursIn);

@@ -135,7 +135,7 @@ export interface Fleet {
    */
   gossipingStages(): readonly Stage[];
   /** The apps of the other fences, according to each fence's last response. */
-  guarded(): readonly Guarded[];
+  fencedMembers(): readonly FencedMember[];
   /**
    * Repeats the queries to two groups of addresses: those where a fence responded last time, and those whose last
    * result is older than two rounds. Resolves when all queries are done, or after REFRESH_WAIT_MS. Never rejects.
@@ -152,7 +152,7 @@ export interface Fleet {
 }
 
 /** A member behind a fence, as reported by that fence. */
-export interface Guarded {
+export interface FencedMember {
   readonly member: string;
   readonly address: string;
   /** The label of the member's ring. Undefined for our own ring. */
@@ -359,7 +359,7 @@ export function createFleet(options: FleetOptions): Fleet {
         .filter((fence) => fence.label === label && !fence.starting && !fence.isUnused);
       return STAGES.filter((stage) => fences.some((fence) => fence.stage === stage));
     },
-    guarded() {
+    fencedMembers() {
       return [...answers].flatMap(([address, { answer, atMs }]) =>
         answer.outcome === 'fences' ? guardedBy(answer.fences, ring()).map((row) => ({ address, atMs, ...row })) : [],
       );

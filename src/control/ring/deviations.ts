@@ -62,7 +62,7 @@ export function suspectInstancesOf(fence: FenceState, memberAddresses = new Memb
   const nowMs = context.now();
   const instances = gossip?.instances(nowMs).instances.filter(({ state }) => state !== 'LEFT') ?? [];
   if (gossip === undefined || instances.length === 0) return [];
-  const standingOf = ownershipLookup(gossip.signs(nowMs), adoption.evidence.situation().evidence);
+  const ownershipOfMember = ownershipLookup(gossip.signs(nowMs), adoption.evidence.situation().evidence);
   const aliveMembers = gossip.members(nowMs).filter(isAliveOrSuspect);
   const addresses = new Set(aliveMembers.map(({ address }) => address));
   const ids = new Set(aliveMembers.flatMap(({ name }) => instanceIds(name)));
@@ -70,18 +70,18 @@ export function suspectInstancesOf(fence: FenceState, memberAddresses = new Memb
   const wrong = memberAddresses.wrongInstances(instances, aliveMembers);
   return instances.flatMap((instance): SuspectInstance[] => {
     const { key, id, address, ip } = instance;
-    const standing = standingOf(id, ip);
+    const ownership = ownershipOfMember(id, ip);
     const found = { key, id, address, ip, label: undefined };
     const isApp = ip !== undefined && memberAddresses.isApp(id, ip);
-    if (standing.is === 'foreign' && !isApp) return [{ ...found, kind: 'foreign', label: standing.label }];
+    if (ownership.is === 'foreign' && !isApp) return [{ ...found, kind: 'foreign', label: ownership.label }];
     if (wrong.has(instance)) return [{ ...found, kind: 'wrong_address' }];
     // The app may register its own instance at an address that it does not advertise in gossip. If the registered
     // address is not on the allowlist, quarantine may remove the instance. So report the instance, although it is ours.
     const isAppElsewhere = isApp && ip !== gossip.appAddress();
     const isExplained = ip !== undefined && (isHostLocal(ip) || (memberAddresses.explains(id, ip) && !isAppElsewhere));
-    const isOutside = standing.is === 'outside' && (standing.isMisnamed || !isExplained);
+    const isOutside = ownership.is === 'outside' && (ownership.isMisnamed || !isExplained);
     const hasMember = ip === undefined || addresses.has(ip) || ids.has(id);
-    if (hasMember && !isOutside && standing.is !== 'former') return [];
+    if (hasMember && !isOutside && ownership.is !== 'former') return [];
     if (unused.has(key)) return [{ ...found, kind: 'unused_key' }];
     return [{ ...found, kind: isOutside ? 'outside' : 'no_member' }];
   });

@@ -18,12 +18,12 @@ import type { FenceState } from '../fence/state.ts';
 
 export interface ClassifiedMember extends Belonging {
   readonly member: MemberView;
-  readonly standing: Ownership;
+  readonly ownership: Ownership;
   /**
    * What the fence has observed directly about the member. Undefined for the fence's own app, and for a member that
    * gossip has not mentioned recently.
    */
-  readonly shown: Evidence | undefined;
+  readonly directEvidence: Evidence | undefined;
 }
 
 /** Returns every member that one fence knows. Empty while inspection is off. */
@@ -39,29 +39,29 @@ export function classifiedMembers(fence: FenceState, addresses = new MemberAddre
     const row = rows.get(member.name);
     // `row` holds what the fence has observed about the member, and may be a second older than the member list. Ignore
     // it if the member has moved to another address since.
-    const shown = row?.address === member.address ? row : undefined;
+    const directEvidence = row?.address === member.address ? row : undefined;
     const isFormer = member.isFormer || gossip.member(member.name)?.mayHaveLeft;
-    const standing = reportedOwnership(
+    const ownership = reportedOwnership(
       member,
-      ownershipOf(isFormer ? { ...member, isFormer } : member, shown),
+      ownershipOf(isFormer ? { ...member, isFormer } : member, directEvidence),
       addresses,
     );
-    const { belongs, evidence } = belongingOf(standing);
-    return { member, shown, standing, belongs, evidence };
+    const { belongs, evidence } = belongingOf(ownership);
+    return { member, directEvidence, ownership, belongs, evidence };
   });
 }
 
 /**
  * Returns the member's ownership (ours, foreign or unknown) as reports should show it. Like the allowlist, the
- * `standing` argument is based only on the member's advertised address. A member that is behind NAT or has several
+ * `ownership` argument is based only on the member's advertised address. A member that is behind NAT or has several
  * addresses can therefore appear to be outside the ring. So this function also considers the member's other addresses.
  */
-function reportedOwnership(member: MemberView, standing: Ownership, addresses: MemberAddresses): Ownership {
-  const { isStripped, isMisnamed } = standing;
-  if (isMisnamed || (standing.is !== 'outside' && standing.is !== 'unknown')) return standing;
+function reportedOwnership(member: MemberView, ownership: Ownership, addresses: MemberAddresses): Ownership {
+  const { isStripped, isMisnamed } = ownership;
+  if (isMisnamed || (ownership.is !== 'outside' && ownership.is !== 'unknown')) return ownership;
   if (addresses.behindNatOf(member)?.isConfirmed) return { is: 'own', by: 'fence', isStripped, isMisnamed };
-  const isExplained = standing.is === 'outside' && addresses.explains(member.name, member.address);
-  return isExplained ? { is: 'unknown', why: 'unproven', isStripped, isMisnamed } : standing;
+  const isExplained = ownership.is === 'outside' && addresses.explains(member.name, member.address);
+  return isExplained ? { is: 'unknown', why: 'unproven', isStripped, isMisnamed } : ownership;
 }
 
 /**
@@ -80,10 +80,10 @@ export function informedFences(fences: readonly FenceState[]): FenceState[] {
   return (up.length > 0 ? up : inspecting)
     .map((fence) => ({
       fence,
-      foreigners: countAliveForeignMembers(fence),
+      foreignCount: countAliveForeignMembers(fence),
       size: fence.inspection.gossip?.size() ?? 0,
     }))
-    .sort((a, b) => b.foreigners - a.foreigners || b.size - a.size)
+    .sort((a, b) => b.foreignCount - a.foreignCount || b.size - a.size)
     .slice(0, INFORMED_FENCES_MAX)
     .map(({ fence }) => fence);
 }
@@ -108,10 +108,10 @@ export function mergeMembers(lists: readonly (readonly ClassifiedMember[])[]): r
   return [...joined.values()];
 }
 
-function weightOf({ standing, member }: ClassifiedMember): number {
-  switch (standing.is) {
+function weightOf({ ownership, member }: ClassifiedMember): number {
+  switch (ownership.is) {
     case 'foreign':
-      if (standing.by === 'pod') return 5;
+      if (ownership.by === 'pod') return 5;
       return isAliveOrSuspect(member) ? 7 : 6;
     case 'outside':
       return 4;
@@ -122,9 +122,9 @@ function weightOf({ standing, member }: ClassifiedMember): number {
       // The member's own fence (`by: 'app'`) and a peer's fence may both classify the member as ours. Prefer the peer's
       // fence, because only that fence can see the cluster label arrive from the member. The member's own fence adds
       // the label itself.
-      return standing.by === 'app' ? 1 : 2;
+      return ownership.by === 'app' ? 1 : 2;
     case 'unknown':
-      return standing.why === 'other_fence' ? 4 : 0;
+      return ownership.why === 'other_fence' ? 4 : 0;
   }
 }
 
@@ -135,8 +135,8 @@ export function countAlive(members: readonly ClassifiedMember[]): Record<Belongi
 }
 
 /** Whether the member is in the ring now. Gossip may still list a departed member as alive. */
-export function isPresent({ member, standing }: ClassifiedMember): boolean {
-  return isAliveOrSuspect(member) && standing.is !== 'former';
+export function isPresent({ member, ownership }: ClassifiedMember): boolean {
+  return isAliveOrSuspect(member) && ownership.is !== 'former';
 }
 
 /**
@@ -144,5 +144,5 @@ export function isPresent({ member, standing }: ClassifiedMember): boolean {
  * confirmed as foreign, which raises a merge alarm instead.
  */
 export function isBehindOtherFence(judged: ClassifiedMember): boolean {
-  return isPresent(judged) && judged.belongs !== 'foreign' && hasForeignFence(judged.shown);
+  return isPresent(judged) && judged.belongs !== 'foreign' && hasForeignFence(judged.directEvidence);
 }

@@ -38,14 +38,14 @@ export function partitionFactsOf({ inspection: { gossip }, adoption, context }: 
     ({ key, codec, deleted }) => key !== '' && !deleted && codec !== RING_CODEC && codec !== PARTITION_RING_CODEC,
   );
   if (rings.length === 0) return { ...NO_PARTITION_FACTS, unreadRings, otherKeys };
-  const standingOf = ownershipLookup(gossip.signs(nowMs), situation.evidence);
+  const ownershipOfMember = ownershipLookup(gossip.signs(nowMs), situation.evidence);
   return {
     rings,
     instances: instances.map(({ id, ip, state, latestTimestamp }) => ({
       id,
       heartbeatS: latestTimestamp,
       hasLeft: state === 'LEFT',
-      isForeign: standingOf(id, ip).is === 'foreign',
+      isForeign: ownershipOfMember(id, ip).is === 'foreign',
     })),
     unreadRings,
     otherKeys,

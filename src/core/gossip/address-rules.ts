@@ -77,15 +77,15 @@ function misnamed(members: Members, outsideName: (name: string) => boolean): str
  */
 function shared(members: Members, foreign: ForeignTable, isForeign: (key: string) => boolean): string[] {
   const own = new Map<string, Set<number>>();
-  const foreigners = new Map<string, Set<number>>();
+  const foreignPorts = new Map<string, Set<number>>();
   for (const [key, sighting] of foreign.entries()) {
-    if (sighting.spokeMs > 0 && isForeign(key)) add(foreigners, sighting);
+    if (sighting.spokeMs > 0 && isForeign(key)) add(foreignPorts, sighting);
   }
   for (const member of members.aliveOrSuspect()) {
     if (foreign.size === 0 || !isForeign(tupleKey(member))) add(own, member);
   }
   const isShared = ([address, ports]: [string, ReadonlySet<number>]): boolean => {
-    const others = foreigners.get(address);
+    const others = foreignPorts.get(address);
     return ports.size > 1 || (others !== undefined && ![...ports].some((port) => others.has(port)));
   };
   return [...own]

@@ -41,10 +41,10 @@ export function watchSelectedPods(
     // Wait for the complete list. With a partial list, the fence would cut off the remaining members.
     if (watch?.synced() !== true) return;
     // The addresses of a finished pod may belong to another pod by now.
-    const living = watch.pods().filter(({ finished }) => !finished);
-    lists.take(new Map([[cluster, living.map((pod) => ({ pod }))]]));
-    if (living.length === 0 && !wasEmpty) report('pods_empty', `${NO_POD}, so no pod is allowed`);
-    wasEmpty = living.length === 0;
+    const running = watch.pods().filter(({ finished }) => !finished);
+    lists.take(new Map([[cluster, running.map((pod) => ({ pod }))]]));
+    if (running.length === 0 && !wasEmpty) report('pods_empty', `${NO_POD}, so no pod is allowed`);
+    wasEmpty = running.length === 0;
     onChange();
   };
   const onProblem = (why: string | undefined) => {

@@ -152,7 +152,7 @@ export function createGateway(options: GatewayOptions): Gateway {
           membersByUid.get(pod.uid),
         );
       },
-      { kept: appNamings, otherGateways, ringNames },
+      { appNamings, otherGateways, ringNames },
     );
     const changes = differences.take(selected);
     for (const { pod } of changes.removed) membersByUid.delete(pod.uid);

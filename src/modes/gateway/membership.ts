@@ -16,7 +16,7 @@ export interface Membership {
    * Set if the ring's name was configured explicitly. An explicit name is always the ring's cluster label, even if the
    * apps set a different label.
    */
-  readonly isWritten?: boolean;
+  readonly hasExplicitName?: boolean;
   /**
    * Set if this ring uses an additional gossip port that the user listed in the annotation `extra-ports`
    * (extra-ports.ts).
@@ -77,9 +77,9 @@ export function findMemberships(
         why: `is a member of ${rings}: add {port} to ${settings.cluster}, or list only one port in ${settings.ports}`,
       };
     }
-    const isWritten =
+    const hasExplicitName =
       (annotated.cluster ?? renamed) !== undefined || (!gateway.isKnownApp && gateway.cluster !== DEFAULT_CLUSTER);
-    found.set(cluster, { port, cluster, entries, ...(isWritten && { isWritten }) });
+    found.set(cluster, { port, cluster, entries, ...(hasExplicitName && { hasExplicitName }) });
   }
   return [...found.values()];
 }

@@ -56,7 +56,7 @@ function selectorKeysOf(ring: RingSurvey, rings: readonly RingSurvey[], gateway:
   if (app !== undefined) return [...keys, ...[...app.selector.matchAll(/([^,]+)=/g)].map(([, key = '']) => key)];
   const labels = commonLabels(ring.members, keys) ?? {};
   const hasAppName = ({ members: [first] }: RingSurvey) =>
-    first?.origin.app !== undefined || (first?.origin.hasAppName && !first.plan.rings?.[0]?.isWritten);
+    first?.origin.app !== undefined || (first?.origin.hasAppName && !first.plan.rings?.[0]?.hasExplicitName);
   const sharesRelease = (other: RingSurvey) => hasAppName(other) && sharesPods(other, ring.members, labels);
   return keys.length > 0 && rings.some(sharesRelease) ? [...keys, APP_NAME_LABEL] : keys;
 }

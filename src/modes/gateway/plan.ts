@@ -89,7 +89,7 @@ export interface PodPlan {
    * The stage that the gateway's settings or the annotations specify for each of `fences`, regardless of the
    * GossipRing's spec.
    */
-  readonly written?: readonly (ConfiguredStage | undefined)[];
+  readonly configuredStages?: readonly (ConfiguredStage | undefined)[];
   /** Whether an annotation sets a stage for this pod's fences alone (`ownStage`), rather than for their whole ring. */
   readonly isStageAnnotated?: boolean;
   /**
@@ -163,7 +163,8 @@ export function planPod(
   if (pod.addresses.length === 0) return skip('has no address yet', false, rings);
 
   const isAppDiscovered =
-    origin.app !== undefined || (origin.hasAppName === true && !memberships.some(({ isWritten }) => isWritten));
+    origin.app !== undefined ||
+    (origin.hasAppName === true && !memberships.some(({ hasExplicitName }) => hasExplicitName));
   const isDiscovered = memberships.map(({ isExtra }) => isAppDiscovered || isExtra === true);
   const configuredStages = memberships.map((ring) => configuredStageOf(pod, annotations, ring, gateway));
   const fencesBy = (spec: SpecOf) =>
@@ -205,7 +206,7 @@ export function planPod(
     rings,
     fences: configs,
     fixedSettings,
-    written: configuredStages,
+    configuredStages,
     isStageAnnotated: annotations.values.stage !== undefined && configs.some(({ ownStage }) => ownStage !== undefined),
     ...(specConflict && { specConflict }),
     ...waiting,
@@ -254,7 +255,7 @@ function ownRingsOf(
   if (siblingOf !== undefined) return siblingOf;
   if (app === undefined) {
     const found = findMemberships(pod, annotations, gateway);
-    if (!hasAppName || 'why' in found || found.some(({ isWritten }) => isWritten)) return found;
+    if (!hasAppName || 'why' in found || found.some(({ hasExplicitName }) => hasExplicitName)) return found;
     return findMemberships(pod, annotations, { ...gateway, cluster: APP_RING_TEMPLATE, isKnownApp: true });
   }
   // For an app in KNOWN_APPS, that table gives the ring name and ports. Ignore any ring name that comes from the

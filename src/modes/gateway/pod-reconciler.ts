@@ -172,7 +172,7 @@ export class PodReconciler {
    * Whether the last attempt failed for a reason in UNFENCEABLE_CODES: the pod has another program's rules, or the
    * gateway's rules do not work in the pod.
    */
-  #hasForeignRules = false;
+  #isUnfenceable = false;
   /** What the kernel lacks, if that is the cause of `#problem`. */
   #kernelProblem: string | undefined;
   /**
@@ -259,7 +259,7 @@ export class PodReconciler {
     const kernelProblem = this.#kernelProblem;
     return {
       pod,
-      plan: this.#hasForeignRules ? { ...plan, fences: [] } : plan,
+      plan: this.#isUnfenceable ? { ...plan, fences: [] } : plan,
       why,
       pendingSettings,
       ...(hasNoListener && { hasNoListener }),
@@ -408,7 +408,7 @@ export class PodReconciler {
       this.#wasGuarded = true;
       for (const fence of guard.fences) rings.add(fence);
       this.#problem = undefined;
-      this.#hasForeignRules = false;
+      this.#isUnfenceable = false;
       this.#kernelProblem = undefined;
       this.#wasPortIntercepted = guard.interceptedPorts !== undefined;
       this.#needsRuleTest = this.#wasPortIntercepted;
@@ -460,7 +460,7 @@ export class PodReconciler {
     const why = this.#kernelProblem === undefined ? message : `has no fence, because ${message}`;
     if (why !== this.#problem) log.warn({ pod: name }, `cannot fence ${name}: ${message}`);
     this.#problem = why;
-    this.#hasForeignRules = error instanceof StartError && UNFENCEABLE_CODES.includes(error.code);
+    this.#isUnfenceable = error instanceof StartError && UNFENCEABLE_CODES.includes(error.code);
   }
 }
 

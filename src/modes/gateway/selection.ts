@@ -42,7 +42,7 @@ interface PlannedMember {
  * Kubernetes cluster before.
  */
 export interface SelectionContext {
-  readonly kept?: Pick<AppNamings, 'get'>;
+  readonly appNamings?: Pick<AppNamings, 'get'>;
   readonly otherGateways?: OtherGateways | undefined;
   /** The names of the GossipRings for rings that have fences now or had them in the past. */
   readonly ringNames?: readonly string[] | undefined;
@@ -71,7 +71,7 @@ export function selectPods<One extends PlannedMember>(
   pods: readonly Pod[],
   settings: Pick<GatewayFile, 'selector' | 'cluster' | 'ports'>,
   plan: (pod: Pod, origin: PodOrigin) => One,
-  { kept: appNamings, otherGateways = {}, ringNames = [] }: SelectionContext = {},
+  { appNamings, otherGateways = {}, ringNames = [] }: SelectionContext = {},
 ): readonly One[] {
   const { selector, cluster, ports } = settings;
   const idOf = (pod: Pod) => (pod.finished ? undefined : appIdOf(pod));
@@ -144,7 +144,8 @@ function namingFor(
   const asSelected = () => plan(first, SELECTED).plan.rings;
   // The ring's name came from KNOWN_APPS. While the ring is at `observe`, an explicitly configured name replaces that
   // name.
-  if (record?.naming === 'table') return asSelected()?.some(({ isWritten }) => isWritten) ? 'release' : 'table';
+  if (record?.naming === 'table')
+    return asSelected()?.some(({ hasExplicitName }) => hasExplicitName) ? 'release' : 'table';
   const mayLackName = selector === undefined && releaseAppKeyOf(first) === undefined;
   return mayLackName && asSelected() === undefined ? 'table' : (record?.naming ?? 'release');
 }

@@ -371,17 +371,21 @@ function reportOf(
     const { tableMs, isSingleMember } = adoption.evidence.situation();
     return tableMs > 0 || isSingleMember;
   });
-  const unadmitted = report.members.flatMap(({ member, shown }) =>
-    isAliveOrSuspect(member) && shown?.admitted === false && !isForeignMember(shown) ? member.address : [],
+  const unadmitted = report.members.flatMap(({ member, directEvidence }) =>
+    isAliveOrSuspect(member) && directEvidence?.admitted === false && !isForeignMember(directEvidence)
+      ? member.address
+      : [],
   );
   const foreign = new Set(ring.fences.flatMap(({ adoption }) => foreignAddressesIn(adoption.evidence.evidence())));
-  const outsiders = report.members.filter(({ member, shown }) => isAliveOrSuspect(member) && shown?.listed === false);
-  const others = report.members.flatMap(({ member, shown }) =>
+  const outsiders = report.members.filter(
+    ({ member, directEvidence }) => isAliveOrSuspect(member) && directEvidence?.listed === false,
+  );
+  const others = report.members.flatMap(({ member, directEvidence }) =>
     isAliveOrSuspect(member) &&
-    shown?.fence?.outcome === 'fence' &&
-    !shown.fence.starting &&
+    directEvidence?.fence?.outcome === 'fence' &&
+    !directEvidence.fence.starting &&
     !ring.leader.fencesAt(member.address)
-      ? shown.fence.stage
+      ? directEvidence.fence.stage
       : [],
   );
   return {

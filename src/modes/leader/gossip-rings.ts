@@ -94,7 +94,7 @@ function namespacesOf(ring: string, pods: readonly PlannedMember[], last: RingOb
   const counts = ({ pod, rings = [] }: PlannedMember): boolean =>
     pod.running ||
     before.includes(pod.namespace) ||
-    rings.some(({ cluster, isWritten }) => cluster === ring && !isWritten);
+    rings.some(({ cluster, hasExplicitName }) => cluster === ring && !hasExplicitName);
   const now = new Set(pods.filter(counts).map(({ pod }) => pod.namespace));
   return now.size > 0 ? [...now].sort() : before;
 }
@@ -171,7 +171,7 @@ export function countMembers({ pods, siblings }: ListedRing, fences: readonly { 
 /** Returns the stage that the chart's values or the annotations configure for each pod that should have a fence. */
 export function configuredStagesOf({ ring, pods, siblings }: ListedRing): RingFacts['podStages'] {
   return (pods.length > 0 ? pods : siblings).flatMap(({ plan }) =>
-    plan.fences.flatMap(({ cluster }, i) => (cluster === ring ? [plan.written?.[i]] : [])),
+    plan.fences.flatMap(({ cluster }, i) => (cluster === ring ? [plan.configuredStages?.[i]] : [])),
   );
 }
 
@@ -208,10 +208,10 @@ export function namingsOf(
   );
   const isKnown = nodes.every(({ isFresh, report }) => isFresh && report?.otherStages.length === 0);
   const isAtObserve = isKnown && step === undefined && stages.join() === 'observe';
-  const isWritten = pods.some(({ rings = [] }) => rings.some((ring) => ring.isWritten));
+  const hasExplicitName = pods.some(({ rings = [] }) => rings.some((ring) => ring.hasExplicitName));
   const hasEntry = pods.some(({ rings = [] }) => rings.some(({ entries }) => !entries.every(isPattern)));
   const hasSettings = hasEntry || heldAt !== undefined || Object.keys(settings).length > 0;
-  const candidates = isAtObserve && !isWritten && !hasSettings && gateway.selector === undefined ? apps : [];
+  const candidates = isAtObserve && !hasExplicitName && !hasSettings && gateway.selector === undefined ? apps : [];
   const separated = appsNeedingOwnRing(
     new Map(candidates.map(([id, members]) => [id, members.map(({ pod }) => pod)])),
     () => undefined,
@@ -238,7 +238,7 @@ export function labelFactsOf({
   return {
     ring,
     hasExplicitName: pods.some(({ rings = [] }) =>
-      rings.some(({ cluster, isWritten }) => cluster === ring && isWritten),
+      rings.some(({ cluster, hasExplicitName }) => cluster === ring && hasExplicitName),
     ),
     configuredStages: STAGES.filter((stage) => fences.some((fence) => fence.stage === stage)),
   };

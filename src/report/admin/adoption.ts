@@ -75,7 +75,7 @@ function briefOf(fence: FenceState) {
   const refusals = adoption
     .cutOffs()
     .flatMap(({ cause, address, isApp }) =>
-      cause.code === 'refused' && !cause.isTold ? { address, reason: cause.reason, isApp } : [],
+      cause.code === 'refused' && !cause.isReportedByPeer ? { address, reason: cause.reason, isApp } : [],
     );
   return {
     name: config.name,
@@ -104,7 +104,7 @@ function fullOf(fence: FenceState, gateway: ProcessState['gateway']) {
   const { clock } = fence.env;
   const situation = evidence.situation();
   const idle = new Set(situation.idle);
-  const rows = [...evidence.evidence(), ...idle].sort(livingFirst);
+  const rows = [...evidence.evidence(), ...idle].sort(aliveFirst);
   const judged = new Map<string | undefined, Belonging>(classifiedMembers(fence).map((one) => [one.member.name, one]));
   const { arriving = [], missing = [] } = marksOf(situation) ?? {};
   const marks = new Map([
@@ -179,7 +179,7 @@ export function showDns({ adoption, env: { clock } }: FenceState) {
   }));
 }
 
-function livingFirst(a: Evidence, b: Evidence): number {
+function aliveFirst(a: Evidence, b: Evidence): number {
   const rank = ({ state }: Evidence) => (state === 'alive' || state === 'suspect' ? 0 : state === undefined ? 1 : 2);
   const who = ({ name, address, port }: Evidence) => `${name ?? ''} ${address} ${port}`;
   return rank(a) - rank(b) || (who(a) < who(b) ? -1 : 1);

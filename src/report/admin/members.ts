@@ -60,7 +60,7 @@ function liveFirst({ member: a }: ClassifiedMember, { member: b }: ClassifiedMem
   return a.name < b.name ? -1 : a.name > b.name ? 1 : 0;
 }
 
-function showMember({ member, shown, belongs, evidence }: ClassifiedMember, clock: Clock): unknown {
+function showMember({ member, directEvidence, belongs, evidence }: ClassifiedMember, clock: Clock): unknown {
   const { protocol, delegate, meta, labelState, sealForm, fenced, outside, foreignLabel } = member;
   const nodeMeta = decodeNodeMeta(meta);
   return {
@@ -81,7 +81,7 @@ function showMember({ member, shown, belongs, evidence }: ClassifiedMember, cloc
     labelState: labelState ?? null,
     sealForm: sealForm ?? null,
     app: member.app,
-    fenced: shown?.fence?.outcome === 'fence' || fenced || null,
+    fenced: directEvidence?.fence?.outcome === 'fence' || fenced || null,
     outside: outside ?? null,
     foreignLabel: foreignLabel === undefined ? null : escapeBytes(foreignLabel),
     belongs,

@@ -122,12 +122,10 @@ function ownMembers({ evidence }: FenceState['adoption']): readonly Evidence[] {
 
 function halfLabelled({ adoption }: FenceState): Finding | false {
   const { nowMs, windowMs } = adoption.evidence.situation();
-  const living = ownMembers(adoption).filter(isAliveOrSuspect);
-  const labelled = living.filter(({ ownMs }) => ownMs > 0 && nowMs - ownMs <= windowMs).length;
+  const alive = ownMembers(adoption).filter(isAliveOrSuspect);
+  const labelled = alive.filter(({ ownMs }) => ownMs > 0 && nowMs - ownMs <= windowMs).length;
   return (
-    labelled > 0 &&
-    labelled < living.length &&
-    found('half_labelled', { labelled, living: living.length, windowMs }, '')
+    labelled > 0 && labelled < alive.length && found('half_labelled', { labelled, alive: alive.length, windowMs }, '')
   );
 }
 

@@ -43,7 +43,7 @@ function judge({ partitions: { rings, instances }, members, pods, clock, nowMs }
     instances,
     members: members
       .filter(isPresent)
-      .map(({ member, standing }) => ({ name: member.name, isForeign: standing.is === 'foreign' })),
+      .map(({ member, ownership }) => ({ name: member.name, isForeign: ownership.is === 'foreign' })),
     pods: pods(),
     nowS: wallTime(clock, nowMs) / 1_000,
   });

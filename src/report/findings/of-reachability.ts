@@ -18,7 +18,7 @@ const CUT_OFF_REASONS: readonly RejectReason[] = ['label_missing', 'label_foreig
 /** `explained` holds the names of the members that another finding already covers. These members are skipped. */
 export function reachabilityFindings(reading: RingReading, explained: ReadonlySet<string>): (Finding | false)[] {
   // When someone separates two rings, the other ring's members are meant to fail. So skip foreign members.
-  const foreign = reading.members.flatMap(({ member, standing }) => (standing.is === 'foreign' ? member.name : []));
+  const foreign = reading.members.flatMap(({ member, ownership }) => (ownership.is === 'foreign' ? member.name : []));
   const skipped = new Set([...explained, ...foreign]);
   const fences = reading.fences.filter(({ isAppUp }) => isAppUp !== false);
   const unreachable = unreachableMembers(reading).filter(({ name }) => !skipped.has(name));

@@ -15,7 +15,7 @@ import { clustersOf, clustersOfInstances, foreignMembersIn, type RingReading, wh
  */
 const NEWCOMER_MS = 10_000;
 
-type Living = readonly ClassifiedMember[];
+type AliveMembers = readonly ClassifiedMember[];
 
 /**
  * Returns the findings about a ring's gossip. There is always at least one. Some findings only say that the fence lacks
@@ -26,11 +26,11 @@ export function gossipFindings(reading: RingReading): Finding[] {
   const { cluster: ring, doubt, fences } = reading;
   const { isIdle, port, knowsGossipingFence } = reading.lowest;
   if (isIdle) return [found('idle', { ring, port, othersGossip: knowsGossipingFence })];
-  const living = reading.members.filter(isPresent);
+  const alive = reading.members.filter(isPresent);
   const [bypass] = fences.flatMap(({ bypass }) => bypass ?? []);
   const cutOff = cutOffFacts(reading).map((facts) => found('cut_off', facts));
   const faults = ranked([
-    merged(reading, living) ?? foreignInstances(reading) ?? suspected(reading, living),
+    merged(reading, alive) ?? foreignInstances(reading) ?? suspected(reading, alive),
     // If the pods may form several separate rings, do not report a split, because nobody should join those rings.
     doubt === undefined ? split(reading) : found('several_rings', { ring, why: doubt }),
     bypass && found('gossip_past_fence', { ring, advertised: formatEndpoint(bypass.advertised), fence: bypass.fence }),
@@ -42,9 +42,9 @@ export function gossipFindings(reading: RingReading): Finding[] {
   if (faults.length > 0) return [...cutOff, ...faults];
   // If members are cut off, that explains why members are missing. It does not explain unexpected members, so still
   // report those.
-  if (cutOff.length > 0) return ranked([...cutOff, outsideRules(reading, living)]);
+  if (cutOff.length > 0) return ranked([...cutOff, outsideRules(reading, alive)]);
   const nat = natFinding(reading);
-  const gap = blind(reading, living) ?? outsideRules(reading, living) ?? unproven(reading, living);
+  const gap = blind(reading, alive) ?? outsideRules(reading, alive) ?? unproven(reading, alive);
   if (gap !== undefined || nat?.headline !== undefined) return ranked([gap, nat]);
   const { missing, suspectInstances } = reading;
   const unused = inUnusedKeys(reading);
@@ -52,7 +52,7 @@ export function gossipFindings(reading: RingReading): Finding[] {
     (one) => one.kind === 'no_member' || (one.kind === 'unused_key' && !unused.has(one)),
   );
   const unusedKeys = Array.from(unused, ({ key }) => escapeText(key));
-  const among = { ring, living: living.length };
+  const among = { ring, alive: alive.length };
   return ranked([
     missing.length > 0 && found('members_missing', { ...among, who: whoAt(reading, missing) }),
     withoutMember.length > 0 && found('instances_without_member', { ...among, who: idsOf(withoutMember) }),
@@ -73,11 +73,11 @@ function inUnusedKeys({ suspectInstances, pods }: RingReading): ReadonlySet<Susp
   return new Set(silent.filter(({ key }) => !keysWithPods.has(key)));
 }
 
-function merged(reading: RingReading, living: Living): Finding | undefined {
-  const foreigners = foreignMembersIn(reading);
-  if (foreigners.length === 0) return undefined;
-  const counts = { foreign: foreigners.length, living: living.length };
-  return found('merged', { ring: reading.cluster, others: clustersOf(foreigners), ...counts });
+function merged(reading: RingReading, alive: AliveMembers): Finding | undefined {
+  const foreignMembers = foreignMembersIn(reading);
+  if (foreignMembers.length === 0) return undefined;
+  const counts = { foreign: foreignMembers.length, alive: alive.length };
+  return found('merged', { ring: reading.cluster, others: clustersOf(foreignMembers), ...counts });
 }
 
 /**
@@ -96,8 +96,8 @@ function foreignInstances(reading: RingReading): Finding | undefined {
 }
 
 /** Reports a suspected merge: there is evidence, but no proof. */
-function suspected({ cluster, warnings, disputed }: RingReading, living: Living): Finding | undefined {
-  const guarded = living.filter(isBehindOtherFence);
+function suspected({ cluster, warnings, disputed }: RingReading, alive: AliveMembers): Finding | undefined {
+  const guarded = alive.filter(isBehindOtherFence);
   if (warnings.length + guarded.length + disputed.size === 0) return undefined;
   return found('merge_suspected', {
     ring: cluster,
@@ -134,22 +134,22 @@ function otherKeys(reading: RingReading): (Finding | false)[] {
 /**
  * Reports that the fence does not know the ring's members. If the fence has just started, the finding is only a note.
  */
-function blind(reading: RingReading, living: Living): Finding | undefined {
+function blind(reading: RingReading, alive: AliveMembers): Finding | undefined {
   const ring = reading.cluster;
   const fences = reading.fences.filter(({ isIdle }) => !isIdle);
-  if (living.length > 0 && fences.some(({ knowsMembers }) => knowsMembers)) return undefined;
+  if (alive.length > 0 && fences.some(({ knowsMembers }) => knowsMembers)) return undefined;
   const [unreadable] = fences.flatMap(({ whyUnreadable }) => whyUnreadable ?? []);
   const isNew = fences.some(({ inspects, warmingUp, hasWrongKeys }) => inspects && warmingUp && !hasWrongKeys);
-  if (isNew && unreadable === undefined) return found('still_looking', { ring, who: [], living: living.length });
+  if (isNew && unreadable === undefined) return found('still_looking', { ring, who: [], alive: alive.length });
   return found('members_unknown', { ring, unreadable, inspects: fences.some(({ inspects }) => inspects) });
 }
 
 /**
  * Reports members or hash ring instances that are missing from the allowlist but have not caused a merge warning yet.
  */
-function outsideRules({ cluster: ring, suspectInstances }: RingReading, living: Living): Finding | undefined {
-  const members = living.filter(
-    ({ standing }) => standing.is === 'outside' || (standing.is === 'foreign' && standing.by === 'pod'),
+function outsideRules({ cluster: ring, suspectInstances }: RingReading, alive: AliveMembers): Finding | undefined {
+  const members = alive.filter(
+    ({ ownership }) => ownership.is === 'outside' || (ownership.is === 'foreign' && ownership.by === 'pod'),
   );
   if (members.length > 0) return found('outside_rules', { ring, what: 'members', who: namesOf(members) });
   const instances = suspectInstances.filter(({ kind }) => kind === 'outside');
@@ -157,10 +157,10 @@ function outsideRules({ cluster: ring, suspectInstances }: RingReading, living: 
 }
 
 /** Reports members that are not confirmed as ours. */
-function unproven({ cluster, fences, lowest, nowMs }: RingReading, living: Living): Finding | undefined {
-  const unknown = living.filter(({ standing }) => standing.is === 'unknown');
+function unproven({ cluster, fences, lowest, nowMs }: RingReading, alive: AliveMembers): Finding | undefined {
+  const unknown = alive.filter(({ ownership }) => ownership.is === 'unknown');
   if (unknown.length === 0) return undefined;
-  const facts = { ring: cluster, who: namesOf(unknown), living: living.length };
+  const facts = { ring: cluster, who: namesOf(unknown), alive: alive.length };
   // At `enforce`, gossip about a new member arrives with the ring's cluster label. Allow some time to confirm that
   // member, so that a normal join does not cause a warning.
   const areJoining =

@@ -68,9 +68,9 @@ export function foreignMembersIn({ members }: RingReading): readonly ClassifiedM
 }
 
 /** Lists the clusters of the foreign members, such as "tempo.dev and tempo.staging". */
-export function clustersOf(foreigners: readonly ClassifiedMember[]): string {
+export function clustersOf(foreignMembers: readonly ClassifiedMember[]): string {
   return nameList(
-    foreigners.flatMap(({ member }) => (member.foreignLabel ? escapeBytes(member.foreignLabel) : [])).sort(),
+    foreignMembers.flatMap(({ member }) => (member.foreignLabel ? escapeBytes(member.foreignLabel) : [])).sort(),
   );
 }
 

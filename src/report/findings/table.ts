@@ -15,18 +15,18 @@ type Names = readonly string[];
 
 /** The values from which the text of a ring-wide finding is built. They include the ring's name. */
 type InRing<More = unknown> = Readonly<{ ring: string } & More>;
-type Among<More = unknown> = InRing<{ who: Names; living: number } & More>;
+type Among<More = unknown> = InRing<{ who: Names; alive: number } & More>;
 
 function alert(name: string, severity: FindingAlert['severity'], lasts = '5m'): FindingAlert {
   return { name: `Ringfence${name}`, severity, for: lasts };
 }
 
-function noMergeSeen({ ring, living }: InRing<{ living: number }>, text: string): Headline {
-  return { head: `No merge seen in ${ring}`, text, short: `No merge seen, ${some(living, 'member')}` };
+function noMergeSeen({ ring, alive }: InRing<{ alive: number }>, text: string): Headline {
+  return { head: `No merge seen in ${ring}`, text, short: `No merge seen, ${some(alive, 'member')}` };
 }
 
-function unproven({ who, living }: Among): string {
-  return `The ring has ${some(living, 'member')}. No cluster label or fence confirms that ${nameList(who)} ${new Set(who).size === 1 ? 'belongs' : 'belong'} to this ring.`;
+function unproven({ who, alive }: Among): string {
+  return `The ring has ${some(alive, 'member')}. No cluster label or fence confirms that ${nameList(who)} ${new Set(who).size === 1 ? 'belongs' : 'belong'} to this ring.`;
 }
 
 /** Explains the effects of a dead instance, and the risk of forgetting it. */
@@ -75,10 +75,10 @@ const ROWS = {
     alert: alert('RingsMerged', 'critical', '1m'),
     summary: 'Members of another cluster are alive in the ring, so data may reach the wrong cluster.',
     remedy: 'Separate the rings: set an allowlist and turn on quarantine in both.',
-    say: ({ ring, others, foreign, living }: InRing<{ others: string; foreign: number; living: number }>) => ({
+    say: ({ ring, others, foreign, alive }: InRing<{ others: string; foreign: number; alive: number }>) => ({
       head: `${ring} has merged with ${others}`,
-      text: `${figure(foreign)} of its ${some(living, 'member')} ${foreign === 1 ? 'belongs' : 'belong'} to ${others}.`,
-      short: `Merged: ${figure(foreign)} of ${figure(living)} ${foreign === 1 ? 'is' : 'are'} foreign`,
+      text: `${figure(foreign)} of its ${some(alive, 'member')} ${foreign === 1 ? 'belongs' : 'belong'} to ${others}.`,
+      short: `Merged: ${figure(foreign)} of ${figure(alive)} ${foreign === 1 ? 'is' : 'are'} foreign`,
     }),
   },
   foreign_instances: {
@@ -547,10 +547,10 @@ const ROWS = {
     verdict: 'own',
     summary:
       'All expected members are present, and every live member is confirmed as yours. This covers gossip and hash rings, not the app itself.',
-    say: ({ ring, living, stage }: InRing<{ living: number; stage: Stage }>) => ({
+    say: ({ ring, alive, stage }: InRing<{ alive: number; stage: Stage }>) => ({
       head: `Gossip in ${ring} is ${healthyAt(stage)}`,
       text: '',
-      short: `Healthy, ${some(living, 'member')}`,
+      short: `Healthy, ${some(alive, 'member')}`,
     }),
   },
 
@@ -919,8 +919,8 @@ const ROWS = {
     summary: 'Only some members send the cluster label.',
     remedy: 'Advance every fence to stage label.',
     title: 'PARTLY LABELLED RING',
-    say: ({ labelled, living, windowMs }: Record<'labelled' | 'living' | 'windowMs', number>) =>
-      `${labelled} of ${living} other members sent the cluster label in the last ${spanText(windowMs)}.`,
+    say: ({ labelled, alive, windowMs }: Record<'labelled' | 'alive' | 'windowMs', number>) =>
+      `${labelled} of ${alive} other members sent the cluster label in the last ${spanText(windowMs)}.`,
   },
   stale_destination: {
     level: 'warning',

@@ -15,7 +15,7 @@ function start(mode: object, remembered: string[] = []) {
     context: { now: () => world.nowMs },
     setRules: ({ addresses }: { addresses: { members: string[] } }) => told.push(addresses.members.join(' ')),
   };
-  const evidence = { knownAddresses: () => ({ members: world.members, foreigners: [] }) };
+  const evidence = { knownAddresses: () => ({ members: world.members, foreign: [] }) };
   const before = { addresses: remembered.map((address) => ({ address })) };
   const look = createKernelFallbackSync(fence as never, evidence, before as never);
   return (change: Partial<typeof world>) => {

@@ -60,7 +60,7 @@ t.test('without the setting it stays closed, and has no state', async (t) => {
 t.test('a new stage or policy closes it at once, and new addresses do not', async (t) => {
   const { rules, path, look } = setUp();
   t.strictSame([await look(), path.state()], [true, { whyClosed: undefined }]);
-  rules.change({ addresses: { members: [], foreigners: [] } });
+  rules.change({ addresses: { members: [], foreign: [] } });
   t.equal(rules.current.isKernelPathOpen, true);
   for (const change of [{ stage: 'label' }, { policy: { sends: 'own' } }] as const) {
     await look();

@@ -19,6 +19,6 @@ t.test('the kernel passes living members, and no listed address that is known to
   ];
   const records = ['knocked', 'member', 'passer-by'].map((address) => ({ address, lastOwnMs: 1, lastForeignMs: 2 }));
   const members = ['labelled', 'member'];
-  t.strictSame(knownAddresses(evidence, records, 'accept'), { members, foreigners: ['buried', 'knocked'] });
-  t.strictSame(knownAddresses(evidence, records, 'enforce').foreigners, ['buried', 'knocked', 'unlabelled']);
+  t.strictSame(knownAddresses(evidence, records, 'accept'), { members, foreign: ['buried', 'knocked'] });
+  t.strictSame(knownAddresses(evidence, records, 'enforce').foreign, ['buried', 'knocked', 'unlabelled']);
 });

@@ -4,7 +4,7 @@ import {
   createAddressOwners,
   createForeignMemberWatch,
 } from '../../../src/control/identity/address-owners.ts';
-import type { Guarded } from '../../../src/control/probe/fleet.ts';
+import type { FencedMember } from '../../../src/control/probe/fleet.ts';
 import type { IdentityOutcome } from '../../../src/control/probe/identity-probe.ts';
 import type { ProbeTarget } from '../../../src/control/probe/prober.ts';
 import { createGossipView } from '../../../src/core/gossip/view.ts';
@@ -177,12 +177,12 @@ function outsidersStand(members: readonly string[], answers: (name: string | und
   }
   const called: (string | undefined)[] = [];
   const met: string[][] = [];
-  const guarded: Guarded[] = [];
+  const guarded: FencedMember[] = [];
   const look = createForeignMemberWatch({
     gossip: ring,
     fleet: {
       queryNewMembers: async (members) => void met.push(members.map(({ address }) => address)),
-      guarded: () => guarded,
+      fencedMembers: () => guarded,
     },
     members: () => ring.members(NOW_MS),
     async probeIdentity(_, [member]) {

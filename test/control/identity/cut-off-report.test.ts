@@ -7,7 +7,7 @@ const UNFENCED: Cause = { code: 'unfenced', endsAt: 'accept' };
 const APART: Cause = { code: 'stages_apart', lower: 'observe', higher: 'enforce' };
 const LOST: Cause = { code: 'join_lost', hasFence: false, isVetoed: false };
 const SHARED: Cause = { code: 'refused', reason: 'peer_foreign', address: ADDRESS };
-const TOLD: Cause = { code: 'refused', reason: 'peer_not_admitted', address: ADDRESS, isTold: true };
+const TOLD: Cause = { code: 'refused', reason: 'peer_not_admitted', address: ADDRESS, isReportedByPeer: true };
 
 const CASES: Record<string, readonly [Cause, Partial<CurrentFacts>, expected: Cause['code'] | undefined]> = {
   'the join is still lost': [LOST, {}, 'join_lost'],

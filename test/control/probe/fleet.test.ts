@@ -298,7 +298,7 @@ t.test('who is new is asked at once, and whom each fence guards is known', async
   await again;
   t.strictSame(state.asked, many.slice(1), 'each once');
   const atMs = clock.now() - state.askMs;
-  t.strictSame(fleet.guarded(), [
+  t.strictSame(fleet.fencedMembers(), [
     { member: 'a', label: undefined, address: '10.0.1.1', atMs },
     { member: 'x', label: Buffer.from('prod.logs'), address: '10.0.1.1', atMs },
   ]);
@@ -634,7 +634,7 @@ t.test("the ring's name tells whose a fence is, where the label does not", async
     .set('10.0.0.2', fences(fence('b', { cluster: 'copy' })));
   fleet.start();
   await clock.pass(INTERVAL_MS - 1);
-  const whose = () => fleet.guarded().map(({ label }) => `${label}`);
+  const whose = () => fleet.fencedMembers().map(({ label }) => `${label}`);
   t.strictSame(whose(), ['undefined', 'undefined']);
   state.isLabelShared = true;
   t.strictSame(whose(), ['undefined', 'copy']);

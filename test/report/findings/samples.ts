@@ -16,13 +16,13 @@ const one = ['ingester-1'];
 const two = ['ingester-1', 'ingester-2'];
 const keys = ['collectors/ring'];
 const since = '2026-01-31 09:30:00 UTC';
-const among = { ring, who: one, living: 3 };
+const among = { ring, who: one, alive: 3 };
 const unowned = { ids: ['2'], keys: ['ingester-partitions'], pods: [], deadOwners: [] };
 const dead = { ring, who: one, keys, unknownKeys: [], request: undefined, otherPath: undefined };
 
 const SAMPLES: { readonly [Code in FindingCode]: readonly FactsOf<Code>[] } = {
   cut_off: [one, two].map((who) => ({ ring, who, why: DETAIL })),
-  merged: [1, 2].map((foreign) => ({ ring, others: 'tempo.dev', foreign, living: 5 })),
+  merged: [1, 2].map((foreign) => ({ ring, others: 'tempo.dev', foreign, alive: 5 })),
   foreign_instances: [{ ring, others: 'tempo.dev', who: two, keys }],
   wrong_address: [one, two].map((who) => ({ ring, who })),
   split: [{ ring, id: ring, here: two, apart: ['ingester-3'] }],
@@ -66,7 +66,7 @@ const SAMPLES: { readonly [Code in FindingCode]: readonly FactsOf<Code>[] } = {
   opted_out: [{ ring }],
   no_gossip: [{ ring }],
   idle: [true, false].map((othersGossip) => ({ ring, port: 7946, othersGossip })),
-  isolated: (['observe', 'accept', 'enforce'] as const).map((stage) => ({ ring, living: 3, stage })),
+  isolated: (['observe', 'accept', 'enforce'] as const).map((stage) => ({ ring, alive: 3, stage })),
   spec_refused: [DETAIL],
   kernel_unsupported: [{ nodes: ['node-1'], why: DETAIL }],
   held_down: [{ id: ring, stage: 'observe', next: 'accept' }],
@@ -116,7 +116,7 @@ const SAMPLES: { readonly [Code in FindingCode]: readonly FactsOf<Code>[] } = {
   release_refused: [{ ring, release: 'tempo-new.prod' }],
   not_admitted: [DETAIL],
   not_protected: ['observe', 'accept'],
-  half_labelled: [{ labelled: 1, living: 3, windowMs: 600_000 }],
+  half_labelled: [{ labelled: 1, alive: 3, windowMs: 600_000 }],
   stale_destination: [{ who: 'ingester-1 10.0.0.1', left: 'was removed from DNS', agoMs: 60_000, more: 1 }],
   marks_missing: [{ who: 'vm-1 10.7.0.1', losses: [DETAIL] }],
   gateways_gone: [DETAIL],

@@ -68,7 +68,7 @@ export class MemoryPath implements DataPath {
   /** Whether it has told the kernel that the address is a member's. */
   isMember(address: string): boolean {
     const { addresses } = this.#parts.worker.rules();
-    if (addresses?.foreigners.includes(address)) return false;
+    if (addresses?.foreign.includes(address)) return false;
     return this.#parts.context.admission().admits(address) || addresses?.members.includes(address) === true;
   }
 

@@ -87,6 +87,6 @@ export function belongsText(belongs: string): Text {
 }
 
 /** Formats the counts of alive members, as in "own 5, foreign 3, unknown 0". */
-export function livingText({ living: { own, foreign, unknown } }: RingOverview): Text {
+export function aliveMembersText({ living: { own, foreign, unknown } }: RingOverview): Text {
   return [`own ${own}, `, toned(foreign > 0 ? 'bad' : undefined, `foreign ${foreign}`), `, unknown ${unknown}`];
 }

@@ -11,7 +11,7 @@ import { isAliveOrSuspect } from '../../../core/gossip/members.ts';
 import { formatEndpoint } from '../../../core/protocol/address.ts';
 import type { RingOverview, Verdict } from '../../../report/admin/overview/model.ts';
 import { againstLines, fieldsOf, listOf, textOf } from '../client/admin.ts';
-import { headOf, livingText, sentenceOf } from '../client/overview.ts';
+import { aliveMembersText, headOf, sentenceOf } from '../client/overview.ts';
 
 /** Prints the verdict and then the parts, with an empty line between them. */
 export function printReport(verdict: Verdict | undefined, parts: readonly (readonly Block[])[]): void {
@@ -71,7 +71,7 @@ export function belongingLines(ring: RingOverview | undefined, said: Verdict | u
   const more = ring.living.foreign - named.length;
   return [
     ...(isSaid(ring.verdict, said) ? [] : [field('verdict', sentenceOf(ring.verdict), width)]),
-    ...(ring.living.total === 0 ? [] : [field('belongs', livingText(ring), width)]),
+    ...(ring.living.total === 0 ? [] : [field('belongs', aliveMembersText(ring), width)]),
     ...named.map((one) => field(toned('bad', 'FOREIGN'), `${one.name} ${formatEndpoint(one)}: ${one.evidence}`, width)),
     ...(more > 0 ? [field('', `and ${more} more; see --fleet --verbose`, width)] : []),
   ];

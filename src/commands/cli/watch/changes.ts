@@ -14,7 +14,7 @@ import { keyOf } from '../../../report/findings/finding.ts';
 import { withoutFigures } from '../../../report/findings/released.ts';
 import type { Update } from '../client/events.ts';
 import { findingsAt } from '../client/findings.ts';
-import { belongsText, headOf, livingText, sentenceOf } from '../client/overview.ts';
+import { aliveMembersText, belongsText, headOf, sentenceOf } from '../client/overview.ts';
 import { awayText, podText, rejectionText, whoText } from './lists.ts';
 
 export async function printChanges(
@@ -101,7 +101,7 @@ function ringFacts(ring: RingOverview): Fact[] {
         version: '',
       };
     }),
-    { key: 'living', text: ['members: ', livingText(ring)] },
+    { key: 'living', text: ['members: ', aliveMembersText(ring)] },
     ...rowFacts(members, (one) => {
       const key = `member ${one.name} ${formatEndpoint(one)}`;
       const text = [`${key}: ${one.state}, `, belongsText(one.belongs)];

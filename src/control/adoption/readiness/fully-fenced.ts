@@ -24,8 +24,8 @@ export const QUIET_MS = 30_000;
 const IN_FLIGHT_MS = 2_000;
 
 export function isFullyFenced({ admitsOnlyPods = false, inspects, evidence }: Situation): boolean {
-  const isFormerForeigner = (row: Evidence) => isForeignMember(row) && row.state === 'dead';
-  return admitsOnlyPods && inspects && evidence.every((row) => isFormerForeigner(row) || isFencedPod(row));
+  const isDeadForeignMember = (row: Evidence) => isForeignMember(row) && row.state === 'dead';
+  return admitsOnlyPods && inspects && evidence.every((row) => isDeadForeignMember(row) || isFencedPod(row));
 }
 
 function isFencedPod(row: Evidence): boolean {

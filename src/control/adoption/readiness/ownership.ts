@@ -108,8 +108,8 @@ export function hasForeignFence(shown: Pick<Evidence, 'fence'> | undefined): boo
  * Having the name and address of another ring's pod is not enough by itself.
  */
 export function isForeignMember(row: Evidence): boolean {
-  const standing = ownershipOf(row, row);
-  return standing.isStripped || (standing.is === 'foreign' && standing.by !== 'pod');
+  const ownership = ownershipOf(row, row);
+  return ownership.isStripped || (ownership.is === 'foreign' && ownership.by !== 'pod');
 }
 
 /** Whether the member's address belongs to another ring, even if the member itself may have been ours. */
@@ -142,20 +142,20 @@ const SENTENCES = {
  * Converts a classification for the API and the metrics. `belongs` is `foreign` only if the member's cluster label or
  * its fence proves that it is foreign. Those are the kinds of proof that make Ringfence report merged rings.
  */
-export function belongingOf(standing: Ownership): Belonging {
-  switch (standing.is) {
+export function belongingOf(ownership: Ownership): Belonging {
+  switch (ownership.is) {
     case 'own':
-      return { belongs: 'own', evidence: SENTENCES[standing.by] };
+      return { belongs: 'own', evidence: SENTENCES[ownership.by] };
     case 'foreign': {
-      if (standing.by === 'pod') return { belongs: 'unknown', evidence: SENTENCES.pod };
-      const how = standing.by === 'fence' ? 'Its fence belongs to' : 'It appeared in gossip labelled';
-      return { belongs: 'foreign', evidence: `${how} ${escapeBytes(standing.label)}.` };
+      if (ownership.by === 'pod') return { belongs: 'unknown', evidence: SENTENCES.pod };
+      const how = ownership.by === 'fence' ? 'Its fence belongs to' : 'It appeared in gossip labelled';
+      return { belongs: 'foreign', evidence: `${how} ${escapeBytes(ownership.label)}.` };
     }
     case 'former':
       return { belongs: 'unknown', evidence: SENTENCES.former };
     case 'outside':
-      return { belongs: 'unknown', evidence: SENTENCES[standing.by] };
+      return { belongs: 'unknown', evidence: SENTENCES[ownership.by] };
     case 'unknown':
-      return { belongs: 'unknown', evidence: SENTENCES[standing.why] };
+      return { belongs: 'unknown', evidence: SENTENCES[ownership.why] };
   }
 }

@@ -25,14 +25,14 @@ export function markQuarantined(evidence: readonly Evidence[], sources: Quaranti
   // then cut off the whole ring, so do not mark any member.
   const rulesFit = members.some((member) => isAliveOrSuspect(member) && member.outside === undefined);
   if (stripped.length === 0 || !rulesFit) return evidence;
-  const foreigners = new Set(stripped.map(tupleKey));
+  const foreignMembers = new Set(stripped.map(tupleKey));
   for (const { address } of records) {
     const sender = admission.admits(address) ? sources.secondAddress(address)?.member : undefined;
-    if (sender !== undefined) foreigners.delete(tupleKey(sender));
+    if (sender !== undefined) foreignMembers.delete(tupleKey(sender));
   }
   return evidence.map((row) => {
     const { name, address, port, fence } = row;
-    const isStripped = name !== undefined && foreigners.has(tupleKey({ name, address, port }));
+    const isStripped = name !== undefined && foreignMembers.has(tupleKey({ name, address, port }));
     return isStripped && fence?.outcome !== 'fence' ? { ...row, quarantined: true } : row;
   });
 }

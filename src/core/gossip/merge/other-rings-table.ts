@@ -33,9 +33,9 @@ export function foreignMembersInTable(
 ): readonly Member[] {
   const named = new Set(names);
   const rows = members.filter(({ name }) => named.has(name));
-  const foreigners = rows.filter(({ outside }) => outside !== undefined);
+  const foreignRows = rows.filter(({ outside }) => outside !== undefined);
   // A single member is not a ring.
-  if (foreigners.length === 0 || rows.length < 2) return [];
+  if (foreignRows.length === 0 || rows.length < 2) return [];
   const first = firstAtEndpoints(members);
   const isFirst = (member: Member) => first.get(endpointOfMember(member)) === member;
   // Whether a member counts as ours. Its address must be on the allowlist. But if the member took over the address from
@@ -43,7 +43,7 @@ export function foreignMembersInTable(
   // may still be ours, because our own apps can restart at the same address under a new name. So it counts as ours
   // after REAPED_MS, when member tables no longer list the dead member.
   const isOurs = (member: Member) => member.admitted && (isFirst(member) || atMs - member.addressSinceMs > REAPED_MS);
-  if (rows.some(isOurs) || !foreigners.some(isFirst)) return [];
+  if (rows.some(isOurs) || !foreignRows.some(isFirst)) return [];
   // A table without our other members may come from new members of ours that know only our app so far. An established
   // member of ours, however, would have listed the others. So continue only if our app dialled the address of an
   // established member.
@@ -52,7 +52,7 @@ export function foreignMembersInTable(
   const endpoints = new Set(rows.map(endpointOfMember));
   const isLeftOut = (member: Member) =>
     isAliveOrSuspect(member) && isOurs(member) && !endpoints.has(endpointOfMember(member));
-  return members.some(isLeftOut) ? foreigners : [];
+  return members.some(isLeftOut) ? foreignRows : [];
 }
 
 function endpointOfMember({ address, port }: Member): string {

@@ -365,7 +365,7 @@ export function trackQuarantineRules(
   let scope: QuarantineScope = { byGossip: true, pods: NO_OTHER_PODS };
   let rules: QuarantineRules = { ...NO_QUARANTINE_RULES, identity: strippingRules(known) };
   let { outsideName } = createIdentity(rules.identity);
-  let last: readonly [foreigners: Tuples, own: Tuples] = [new Map(), new Map()];
+  let last: readonly [foreignTuples: Tuples, own: Tuples] = [new Map(), new Map()];
   let places = foreignInstances(rules, NO_OTHER_PODS);
   let madeMs = Number.NEGATIVE_INFINITY;
   let madeAt = -1;
@@ -377,22 +377,22 @@ export function trackQuarantineRules(
    */
   const strips = ({ outside, name }: Member): boolean =>
     outside === 'address' && known.dns !== undefined ? outsideName(name) : outside !== undefined;
-  const collect = (nowMs: number): readonly [foreigners: Tuples, own: Tuples] => {
-    const foreigners = new Map<string, Tuple>();
+  const collect = (nowMs: number): readonly [foreignTuples: Tuples, own: Tuples] => {
+    const foreignTuples = new Map<string, Tuple>();
     const own = new Map<string, Tuple>();
-    if (!scope.byGossip) return [foreigners, own];
+    if (!scope.byGossip) return [foreignTuples, own];
     if (!merge.warmingUp(nowMs)) {
       for (const [key, sighting] of foreign.entries()) {
-        if (merge.belongsToOtherCluster(key, sighting, nowMs)) foreigners.set(key, sighting);
+        if (merge.belongsToOtherCluster(key, sighting, nowMs)) foreignTuples.set(key, sighting);
       }
     }
     for (const member of members.all()) {
       if (!strips(member)) continue;
-      const side = proven(member.address, nowMs) || members.isApp(member.name) ? own : foreigners;
+      const side = proven(member.address, nowMs) || members.isApp(member.name) ? own : foreignTuples;
       side.set(tupleKey(member), member);
     }
-    if (foreigners.size > 0) addSharing(merge.ownTuples(), foreigners, own);
-    return [foreigners, own];
+    if (foreignTuples.size > 0) addSharing(merge.ownTuples(), foreignTuples, own);
+    return [foreignTuples, own];
   };
 
   return (nowMs) => {
@@ -436,17 +436,17 @@ export function trackQuarantineRules(
 }
 
 /** Finds our members that share a name or an address with a foreign member, and adds them to `own`. */
-function addSharing(ownTuples: Iterable<Tuple>, foreigners: Tuples, own: Map<string, Tuple>): void {
+function addSharing(ownTuples: Iterable<Tuple>, foreignTuples: Tuples, own: Map<string, Tuple>): void {
   const names = new Set<string>();
   const addresses = new Set<string>();
-  for (const { name, address } of foreigners.values()) {
+  for (const { name, address } of foreignTuples.values()) {
     names.add(name);
     addresses.add(address);
   }
   for (const tuple of ownTuples) {
     if (!names.has(tuple.name) && !addresses.has(tuple.address)) continue;
     const key = tupleKey(tuple);
-    if (!foreigners.has(key)) own.set(key, tuple);
+    if (!foreignTuples.has(key)) own.set(key, tuple);
   }
 }
 

@@ -26,7 +26,7 @@ export interface Manifest {
   readonly text: string;
   readonly value: unknown;
   /** The start of the document, as `FILE:LINE`. */
-  readonly place: string;
+  readonly location: string;
 }
 
 /**
@@ -68,8 +68,8 @@ export function readManifests(text: string, file: string): Manifest[] {
   return pieces.map((piece) => {
     const line = next;
     next += countLines(piece);
-    const placeOf = (offset: number) => `${file}:${line + countLines(piece.slice(0, offset))}`;
-    return { text: piece, value: readValue(piece, placeOf), place: placeOf(0) };
+    const locationOf = (offset: number) => `${file}:${line + countLines(piece.slice(0, offset))}`;
+    return { text: piece, value: readValue(piece, locationOf), location: locationOf(0) };
   });
 }
 
@@ -81,10 +81,10 @@ const PARSE_ERROR_HINTS: readonly (readonly [RegExp, string])[] = [
   [/\u00a0/, 'the line has a non-breaking space: replace it with a plain one'],
 ];
 
-function readValue(text: string, placeOf: (offset: number) => string): unknown {
+function readValue(text: string, locationOf: (offset: number) => string): unknown {
   if (text.length > DOCUMENT_MAX_CHARACTERS) {
     throw new ManifestError(
-      `${placeOf(0)}: the document has more than ${DOCUMENT_MAX_CHARACTERS} characters: split the List`,
+      `${locationOf(0)}: the document has more than ${DOCUMENT_MAX_CHARACTERS} characters: split the List`,
     );
   }
   try {
@@ -93,7 +93,7 @@ function readValue(text: string, placeOf: (offset: number) => string): unknown {
     const { message, pos: [at = 0] = [] } = cause as Error & { pos?: number[] };
     const [line = ''] = text.slice(text.lastIndexOf('\n', at) + 1).split('\n', 1);
     const why = PARSE_ERROR_HINTS.find(([pattern]) => pattern.test(line))?.[1] ?? message;
-    throw new ManifestError(`${placeOf(at)}: not valid YAML or JSON: ${why}`, { cause });
+    throw new ManifestError(`${locationOf(at)}: not valid YAML or JSON: ${why}`, { cause });
   }
 }
 

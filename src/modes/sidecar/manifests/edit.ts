@@ -71,7 +71,9 @@ function editWhole(manifest: Manifest, value: unknown): Manifest {
     return { ...manifest, text: source.text, value };
   } catch (cause) {
     const workaround = 'pass it through kubectl create --dry-run=client -o yaml -f - first';
-    throw new ManifestError(`${manifest.place}: this form of YAML cannot be edited in place: ${workaround}`, { cause });
+    throw new ManifestError(`${manifest.location}: this form of YAML cannot be edited in place: ${workaround}`, {
+      cause,
+    });
   }
 }
 

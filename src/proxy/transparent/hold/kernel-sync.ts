@@ -144,6 +144,6 @@ function memberOrders({ admission, addresses }: FenceRules): Orders {
   const orders = new Map<string, number>();
   for (const address of [...admission.dns, ...(addresses?.members ?? [])]) orders.set(address, ORDER.addMember);
   for (const address of admission.newOwners) if (orders.has(address)) orders.set(address, ORDER.doubtMember);
-  for (const address of [...admission.misnamed, ...(addresses?.foreigners ?? [])]) orders.delete(address);
+  for (const address of [...admission.misnamed, ...(addresses?.foreign ?? [])]) orders.delete(address);
   return orders;
 }

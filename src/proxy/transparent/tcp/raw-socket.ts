@@ -164,8 +164,8 @@ export class RawSocket implements StreamSocket, Watched, Deferred {
 
   firstWindow(): number | undefined {
     const { calls, tcpInfo } = this.#io;
-    const isTold = !this.destroyed && calls.getBytes(this.fd, SOL_TCP, TCP_INFO, tcpInfo) === tcpInfo.length;
-    return isTold ? tcpInfo.readUInt32LE(SEND_WINDOW_AT) : undefined;
+    const hasInfo = !this.destroyed && calls.getBytes(this.fd, SOL_TCP, TCP_INFO, tcpInfo) === tcpInfo.length;
+    return hasInfo ? tcpInfo.readUInt32LE(SEND_WINDOW_AT) : undefined;
   }
 
   /** Called by the loop when epoll reports a change. */

@@ -42,8 +42,8 @@ const DOUBT_REMEDY: Merge['remedy'] = {
 
 export function mergeOf(ring: RingReading, next: NextStep | null, gateway: GatewayState | undefined): Merge | null {
   const isGateway = gateway !== undefined;
-  const foreigners = foreignMembersIn(ring);
-  const keys = new Set(foreigners.map(({ member }) => tupleKey(member)));
+  const foreignMembers = foreignMembersIn(ring);
+  const keys = new Set(foreignMembers.map(({ member }) => tupleKey(member)));
   const alarms = ring.alarms.filter((alarm) => keys.has(tupleKey(alarm)));
   const together = groups(
     alarms,
@@ -52,7 +52,7 @@ export function mergeOf(ring: RingReading, next: NextStep | null, gateway: Gatew
   const arrivals = bounded(together, ROWS_MAX, (alarms) => showArrival(alarms, ring.clock));
   const warnings = bounded(ring.warnings, ROWS_MAX, (warning) => withFullStop(warningText(warning)));
   const instances = foreignAmong(ring.suspectInstances);
-  if (foreigners.length === 0 && instances.length > 0) {
+  if (foreignMembers.length === 0 && instances.length > 0) {
     const pages = pagesOf([...new Set(instances.map(({ key }) => key))].flatMap((key) => hashRingRows(key)));
     const where =
       pages.length === 0 ? '' : ` Depending on the app and the hash ring, the page is ${pages.join(' or ')}.`;
@@ -72,15 +72,15 @@ export function mergeOf(ring: RingReading, next: NextStep | null, gateway: Gatew
       },
     };
   }
-  if (foreigners.length === 0) {
+  if (foreignMembers.length === 0) {
     if (warnings.total === 0) return null;
     return { certain: false, head: some(warnings.total, 'merge warning'), arrivals, warnings, remedy: DOUBT_REMEDY };
   }
   const all = clusterRings(gateway);
-  const needsQuarantine = foreigners.some(({ member }) => ring.otherRingAt(member.address) === undefined);
+  const needsQuarantine = foreignMembers.some(({ member }) => ring.otherRingAt(member.address) === undefined);
   return {
     certain: true,
-    head: `${some(foreigners.length, 'foreign member')} joined from ${clustersOf(foreigners)}`,
+    head: `${some(foreignMembers.length, 'foreign member')} joined from ${clustersOf(foreignMembers)}`,
     arrivals,
     warnings,
     remedy: {

@@ -56,7 +56,7 @@ function stagesOf({ fences, members }: RingReading): Rung[] {
   const local = new Set(fences.map(({ app }) => app));
   const others = members
     .filter(({ member }) => isAliveOrSuspect(member) && !local.has(member.name))
-    .flatMap(({ shown }) => currentStageOf(shown?.fence) ?? []);
+    .flatMap(({ directEvidence }) => currentStageOf(directEvidence?.fence) ?? []);
   const all = [...fences.map(({ stage }) => stage), ...others];
   return STAGES.map((stage) => ({ stage, does: DOES[stage], fences: all.filter((one) => one === stage).length }));
 }
@@ -113,8 +113,8 @@ function nextOf(ring: RingReading, step: StepOverCluster, target: CommandTarget)
   const isFleet =
     target.takesToken &&
     !ring.members.some(
-      ({ member, belongs, shown }) =>
-        isAliveOrSuspect(member) && belongs !== 'foreign' && shown?.fence?.outcome === 'none',
+      ({ member, belongs, directEvidence }) =>
+        isAliveOrSuspect(member) && belongs !== 'foreign' && directEvidence?.fence?.outcome === 'none',
     ) &&
     stagesOf(ring).every(({ stage, fences }) => fences === 0 || STAGE_INDEX[stage] <= STAGE_INDEX[to]);
   const fleetFlags = ['--fleet', ...(target.isGateway || target.fences > 1 ? ['--ring', ring.id] : [])];

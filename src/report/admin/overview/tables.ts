@@ -103,14 +103,14 @@ function showMember(
     ...(isUnreachable && { unreachable: true }),
     inTheWay,
     fence: local?.stage ?? fenceOf(judged),
-    fenceHeard: local === undefined ? lastTime(judged.shown?.fence?.atMs ?? 0, nowMs, clock) : 'lately',
+    fenceHeard: local === undefined ? lastTime(judged.directEvidence?.fence?.atMs ?? 0, nowMs, clock) : 'lately',
     heard: lastTime(member.lastHeardMs ?? 0, nowMs, clock),
   };
 }
 
-function fenceOf({ shown }: ClassifiedMember): MemberRow['fence'] {
-  if (hasForeignFence(shown)) return 'foreign';
-  return currentStageOf(shown?.fence) ?? (shown?.fence?.outcome === 'none' ? 'none' : 'unknown');
+function fenceOf({ directEvidence }: ClassifiedMember): MemberRow['fence'] {
+  if (hasForeignFence(directEvidence)) return 'foreign';
+  return currentStageOf(directEvidence?.fence) ?? (directEvidence?.fence?.outcome === 'none' ? 'none' : 'unknown');
 }
 
 function lastTime(atMs: number, nowMs: number, clock: Clock): LastTime {

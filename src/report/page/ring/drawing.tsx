@@ -32,7 +32,7 @@ interface DrawingProps {
 export function Drawing({ ring: { living, ladder, outsideClusters }, members }: DrawingProps): VNode {
   const { seats, dotRadius } = useMemo(() => seatingOf(members.length), [members.length]);
   const seated = seats.flatMap((seat, i) => (members[i] === undefined ? [] : { seat, member: members[i] }));
-  const foreigners = members.filter(({ belongs }) => belongs === 'foreign').length;
+  const foreignCount = members.filter(({ belongs }) => belongs === 'foreign').length;
   const hasCaptions = members.length > 0 && members.length <= CAPTIONS_MAX;
   return (
     <svg
@@ -41,7 +41,7 @@ export function Drawing({ ring: { living, ladder, outsideClusters }, members }: 
       role="img"
       aria-label={`A ring of ${count(living.total, 'member')}. The Members table lists them.`}
     >
-      <path class="fence own" data-line={ladder.stage} d={fencePath(members.length, foreigners)} />
+      <path class="fence own" data-line={ladder.stage} d={fencePath(members.length, foreignCount)} />
       <g stroke-width={dotRadius / 4}>{seated.map(({ member, seat }) => dotOf(member, seat, dotRadius))}</g>
       {seated.map(({ member, seat }) => member.local && holeOf(member, seat, dotRadius))}
       {hasCaptions ? (

@@ -70,9 +70,9 @@ function roomOf(rows: readonly Row[]): number {
  * Returns the SVG path of the circle that represents the fence. The circle has a gap next to the foreign members, which
  * take the last positions.
  */
-export function fencePath(members: number, foreigners: number): string {
+export function fencePath(members: number, foreignCount: number): string {
   const seat = TURN / Math.max(1, members);
-  const span = TURN - foreigners * seat;
+  const span = TURN - foreignCount * seat;
   // Draw four arcs. A single arc cannot end where it starts, and with two arcs, rounding would shift their centres.
   const points = [0, 0.25, 0.5, 0.75, 1].map((share) => pointAt(FENCE_RADIUS, share * span - seat / 2));
   return `M${points.map(({ x, y }) => `${x} ${y}`).join(`A${FENCE_RADIUS} ${FENCE_RADIUS} 0 0 1 `)}`;

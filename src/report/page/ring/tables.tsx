@@ -92,7 +92,7 @@ export function Members({ alive, ...props }: MembersProps): VNode {
   );
 }
 
-const OUTSIDER_COLUMNS: readonly Column<UnknownPeer>[] = [
+const UNKNOWN_PEER_COLUMNS: readonly Column<UnknownPeer>[] = [
   { title: 'Address', text: ({ address }) => address, isName: true },
   { title: 'Name', text: ({ name }) => name ?? '', isName: true },
   { title: 'Cluster label', text: ({ cluster }) => cluster ?? '', isName: true },
@@ -108,7 +108,7 @@ export function UnknownPeers({ list }: { readonly list: Bounded<UnknownPeer> }):
     <Table
       title="Unexpected senders"
       hint="Address, name or label"
-      columns={OUTSIDER_COLUMNS}
+      columns={UNKNOWN_PEER_COLUMNS}
       list={list}
       keyOf={keyOf}
       query={query}

@@ -90,7 +90,7 @@ t.test('the kernel is told what changes, and everything again in every round and
   kernel.isGreeted = false;
   t.strictSame(run(), ALL);
   const admission = { ...world.rules.admission, dns: ['a', 'b', 'c', 'd'], newOwners: ['c', 'x'] };
-  const addresses = { members: ['e'], foreigners: ['b'] };
+  const addresses = { members: ['e'], foreign: ['b'] };
   world.rules = { ...world.rules, policy: { ...POLICY, stage: 'observe' }, admission, addresses };
   const changes = ['removeMember b', 'doubtMember c', 'addMember d', 'addMember e'];
   t.strictSame(run(), ['trusting', 'answeringMarks', 'observing', ...changes, 'addMember a']);
@@ -213,7 +213,7 @@ t.test('a fence that gossip cannot pass takes no lease, but still tells the kern
   const { kernel, world, start, run } = setUp();
   start();
   world.isBlocked = true;
-  world.rules = { ...world.rules, addresses: { members: ['c'], foreigners: [] } };
+  world.rules = { ...world.rules, addresses: { members: ['c'], foreign: [] } };
   t.ok(run(STEADY_MS).includes('addMember c'));
   t.equal(kernel.renewals, 1);
   world.isBlocked = false;
