@@ -114,7 +114,7 @@ t.test('at observe, a half is refused while it has a foreign member, or only its
   await until('the foreigner has left', async () => (await views()).join(' ') === 'm1,m2 m1,m2 m3,m4 m3,m4');
   matches(t, await rejoin(), {
     ok: false,
-    output: containing(`refused: the other half has the instance blue in ${RING_KEY}`),
+    output: containing(`refused: the other half has the instance blue in the hash ring ${RING_KEY}`),
   });
   t.strictSame((await apps[0].alive()).toSorted(), ['m1', 'm2']);
 });
