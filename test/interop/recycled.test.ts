@@ -12,7 +12,7 @@ const CELLS: readonly Cell[] = [
 
 const skip = requireTools([...LAB_TOOLS, 'go']);
 t.setTimeout(600_000);
-t.jobs = CELLS.length + 1;
+t.jobs = CELLS.length + 2;
 
 for (const [i, cell] of CELLS.entries()) {
   const { stage, other, transport } = cell;
@@ -20,5 +20,9 @@ for (const [i, cell] of CELLS.entries()) {
     recycle(t, `rc${i}`, cell),
   );
 }
+
+t.test('a fence that was frozen while a member joined still notices that its address is reused', { skip }, (t) =>
+  recycle(t, 'rcj', { stage: 'accept', other: 'plain', transport: 'dskit', missesJoin: true }),
+);
 
 t.test('observe: the rings merge, and the log says so at once', { skip }, (t) => showMerge(t, 'rcm'));

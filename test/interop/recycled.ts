@@ -10,6 +10,7 @@ import { startDns } from '../lab/dns.ts';
 import type { Fence } from '../lab/fence.ts';
 import { createLab, type Host, type Lab } from '../lab/lab.ts';
 import { rejections } from '../lab/rejections.ts';
+import { freeze } from '../netns/hold-kit.ts';
 import { instances, RING_KEY, startKv } from './kv-peers.ts';
 import { type Family, startMember } from './members.ts';
 import { eventually, GOSSIP_PORT, type Peer } from './peers.ts';
@@ -32,6 +33,8 @@ export interface Cell {
   /** dskit's transport, as of Tempo, Loki and Mimir, or memberlist's own, as of Serf and Consul. */
   readonly transport: 'dskit' | 'native';
   readonly family?: Family;
+  /** Whether a2's fence is frozen while a3 joins, so that it never sees a3 in gossip. Only for dskit. */
+  readonly missesJoin?: boolean;
 }
 
 /** A fenced ring of a1, a2 and a3, admitted by DNS. */
@@ -46,7 +49,7 @@ export interface Ours {
   fence(host: Host): Promise<Fence>;
 }
 
-interface OursOptions extends Pick<Cell, 'transport' | 'family'> {
+interface OursOptions extends Pick<Cell, 'transport' | 'family' | 'missesJoin'> {
   readonly stage: Stage;
   readonly whenDown?: 'closed';
 }
@@ -54,7 +57,7 @@ interface OursOptions extends Pick<Cell, 'transport' | 'family'> {
 export async function startOurs(
   t: Test,
   name: string,
-  { stage, transport, family = 'ipv4', whenDown }: OursOptions,
+  { stage, transport, family = 'ipv4', whenDown, missesJoin = false }: OursOptions,
 ): Promise<Ours> {
   const lab = createLab({ name });
   t.teardown(() => lab.close());
@@ -76,7 +79,7 @@ export async function startOurs(
     const [label = '', check] = OTHERS[other] as readonly string[];
     const how = { family, label, skipCheck: check !== undefined };
     const peer = await (transport === 'dskit'
-      ? startKv(lab, host, how)
+      ? startKv(lab, host, { ...how, hasNoPushPull: missesJoin })
       : startMember(lab, host, { version: 'v0.6.0', fast: true, ...how }));
     for (const seed of seeds) {
       const { ok, error } = await peer.command(`join ${seed.endpoint}`);
@@ -93,8 +96,12 @@ export async function startOurs(
   list(hosts);
   const fences = await Promise.all(hosts.map(fence));
   const peers: Peer[] = [];
-  for (const host of hosts) peers.push(await start(host, 'plain', peers.slice(0, 1)));
+  const [, second, third] = hosts as [Host, Host, Host];
+  for (const host of hosts.slice(0, 2)) peers.push(await start(host, 'plain', peers.slice(0, 1)));
+  const thaw = missesJoin ? await freeze(t, fences[1] as Fence, second) : undefined;
+  peers.push(await start(third, 'plain', peers.slice(0, 1)));
   await Promise.all(peers.map((peer) => peer.waitForMembers(['a1', 'a2', 'a3'], PATIENCE_MS)));
+  await thaw?.();
   return { lab, fences, peers, list, start, fence };
 }
 
@@ -117,6 +124,8 @@ export async function recycle(t: Test, name: string, cell: Cell): Promise<void> 
   }
   const theirs = [await start(lab.addHost('b1'), other, [])];
   theirs.push(await start(lab.addHost('b2', address), other, theirs));
+  // Without push/pulls, only a new broadcast can reach the other ring.
+  if (cell.missesJoin) await second.command(`cas ${RING_KEY} a2-again`);
   const met = await outsiders(t, cell, kept, theirs);
   t.strictSame(met, [], 'no member and no instance of one ring comes to the other');
   for (const each of fences.slice(0, 2)) t.comment(`${name}: ${JSON.stringify(await rejections(each))}`);

@@ -2,6 +2,7 @@
 
 import { appLabelMismatch } from '../../core/gossip/app-label.ts';
 import { isAliveOrSuspect, REAPED_MS } from '../../core/gossip/members.ts';
+import { readFrames } from '../../core/policy/counters.ts';
 import { appSealForm } from '../../core/policy/decide.ts';
 import type { LearnedLabel } from '../../core/policy/learned-label.ts';
 import type { PushPullNode } from '../../core/protocol/messages.ts';
@@ -78,6 +79,15 @@ export class FenceApp implements App {
     });
   }
 
+  async currentRows(peerAddress: string): Promise<readonly PushPullNode[] | undefined> {
+    const transport = this.transport();
+    // The app's first frame is its join, which must not be delayed. Its table is still empty at that point anyway.
+    const hasGossiped = readFrames(this.#fence.counterBuffers()).some(({ direction }) => direction === 'outbound');
+    if (transport === undefined || !hasGossiped || !this.#canTalkToApp()) return undefined;
+    const answer = await this.table({ address: peerAddress, transport }).catch(() => undefined);
+    return answer?.outcome === 'table' ? answer.rows : undefined;
+  }
+
   /**
    * Reads the app's member table again if the fence's copy may be stale. The copy may be stale if it lists an alive or
    * suspect member that is not on the allowlist and no longer appears in gossip. Such a member may have died unnoticed:
@@ -120,14 +130,18 @@ export class FenceApp implements App {
    * encryption, because a wrong guess would put an error in the app's log.
    */
   #contact(): AppContact | undefined {
-    const { context, inspection, labelModes } = this.#fence;
+    const { gossip } = this.#fence.inspection;
     const transport = this.transport();
-    const appLabel = inspection.gossip?.appLabel();
-    const address = inspection.gossip?.appAddress() ?? this.#listed()[0];
-    const isUnderstood =
-      appLabel !== undefined &&
-      appLabelMismatch(appLabel, labelModes.sends) === undefined &&
-      (appSeals(context) === false || keyringInUse(context) !== undefined);
+    const address = gossip?.appAddress() ?? this.#listed()[0];
+    const isUnderstood = gossip?.appLabel() !== undefined && this.#canTalkToApp();
     return address !== undefined && transport !== undefined && isUnderstood ? { address, transport } : undefined;
+  }
+
+  /** False if the app's cluster label contradicts the settings, or if the app may encrypt and the fence has no keys. */
+  #canTalkToApp(): boolean {
+    const { context, inspection, labelModes } = this.#fence;
+    const appLabel = inspection.gossip?.appLabel();
+    const hasWrongLabel = appLabel !== undefined && appLabelMismatch(appLabel, labelModes.sends) !== undefined;
+    return !hasWrongLabel && (appSeals(context) === false || keyringInUse(context) !== undefined);
   }
 }

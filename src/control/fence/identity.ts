@@ -15,6 +15,7 @@ import type { UnclearPeer } from '../../proxy/contract.ts';
 import { knowsMembers } from '../adoption/readiness/situation.ts';
 import type { RingMemory } from '../adoption/state-file.ts';
 import { createAddressOwners, createForeignMemberWatch } from '../identity/address-owners.ts';
+import { createAppMembers } from '../identity/app-members.ts';
 import { type MissingMembers, watchMissingMembers } from '../identity/missing-members.ts';
 import { createRememberedMembers, type RememberedMembers } from '../identity/remembered-members.ts';
 import { createLabelCheck, createTemporaryAdmission } from '../identity/temporary-admission.ts';
@@ -185,7 +186,10 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
       const { address, appFrame } = peer;
       if (appFrame !== undefined)
         await fence.appLabel.verifyLabel(appFrame.label, { address, transport: appFrame.transport });
-      else await Promise.all([known.lookUp(peer), owners.check(peer.address)]);
+      else if (peer.mayHaveLeft === true) {
+        await known.findMembersAt(address);
+        await owners.check(address);
+      } else await Promise.all([known.lookUp(peer), owners.check(address)]);
     },
     findForeignMembers,
     missing,
@@ -209,9 +213,11 @@ interface KnownMembers {
   lookUp(peer: UnclearPeer): Promise<void>;
   /**
    * Returns the members that gossip lists at `address`. If there are none, returns the members that the fence stored
-   * for that address before it restarted.
+   * for that address before it restarted, or else those that `findMembersAt` has found.
    */
   at(address: string): readonly ProbeTarget[];
+  /** If the fence knows no member at `address`, looks for one in the app's member table. Never rejects. */
+  findMembersAt(address: string): Promise<void>;
   start(): void;
   stop(): void;
 }
@@ -265,20 +271,24 @@ function composeKnownMembers(
     probeIdentity,
     onChange: (temporary) => admission.learn({ temporary }),
   });
+  const appMembers = createAppMembers({ clock, readTable: (address) => fence.app.currentRows(address) });
+  const at = (address: string): readonly ProbeTarget[] => {
+    const members = gossip?.at(address, context.now()) ?? [];
+    if (members.length > 0) return members;
+    const stored = rememberedMembers.of(address)?.members ?? [];
+    return stored.length > 0 ? stored.map((member) => ({ ...member, address })) : appMembers.at(address);
+  };
   let forgetShared = () => {};
   return {
     async lookUp(peer) {
-      // The peer is already allowed, so a DNS lookup would add nothing.
-      if (peer.mayHaveLeft === true) return;
       const byListing = admission.ask(peer);
       const byOthers = temporary.lookUp(peer);
       await Promise.race([byListing, byOthers.then((isOurs) => (isOurs ? undefined : byListing))]);
       if (!context.admission().admits(peer.address)) await byOthers;
     },
-    at(address) {
-      const members = gossip?.at(address, context.now()) ?? [];
-      if (members.length > 0) return members;
-      return rememberedMembers.of(address)?.members.map((member) => ({ ...member, address })) ?? [];
+    at,
+    async findMembersAt(address) {
+      if (stage() !== 'observe' && at(address).length === 0) await appMembers.lookUp(address);
     },
     start() {
       const nowMs = context.now();

@@ -107,6 +107,12 @@ export interface App {
    * request. Resolves to true on success. Never rejects.
    */
   refreshView(): Promise<boolean>;
+  /**
+   * Requests the app's member table while a frame to `peerAddress` waits. Unlike `refreshView`, it works before the
+   * fence has decoded any gossip, and does not update the fence's own list of members. Resolves to undefined on
+   * failure. Never rejects.
+   */
+  currentRows(peerAddress: string): Promise<readonly PushPullNode[] | undefined>;
 }
 
 /** The label that a fence has learned from its app (app-modes.ts). */

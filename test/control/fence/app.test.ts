@@ -2,6 +2,7 @@ import t from 'tap';
 import { FenceApp } from '../../../src/control/fence/app.ts';
 import { createGossipView } from '../../../src/core/gossip/view.ts';
 import { NO_IDENTITY_RULES } from '../../../src/core/policy/admission.ts';
+import { COUNTER_BYTES, createCounters } from '../../../src/core/policy/counters.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
 import { configOf } from './config-kit.ts';
 import { fenceState } from './state-kit.ts';
@@ -15,10 +16,12 @@ function scene(pushPullNodes = 2, kind = 'transparent') {
   const clock = createFakeClock();
   const gossip = createGossipView({ startedMs: 0, identity: NO_IDENTITY_RULES, graceMs: 0, proven: () => false });
   const app = { hasGossiped: false, asked: 0 };
+  const counterBuffer = new ArrayBuffer(COUNTER_BYTES);
   const fence = {
     config: { mode: { kind } },
     env: { clock, foundRunning: true },
     labelModes: configOf().labelModes,
+    counterBuffers: () => [counterBuffer],
     context: { ...fenceState().fence.context, payload: { keyring: () => ({}) } },
     tls: { streams: { transport: 'native', limits: { pushPullNodes } } },
     inspection: {
@@ -31,7 +34,14 @@ function scene(pushPullNodes = 2, kind = 'transparent') {
     return { outcome: 'table', rows: [row(1), row(2)] };
   };
   fenceApp.start();
-  return { clock, gossip, app, fenceApp, names: () => gossip.members(clock.now()).map(({ name }) => name) };
+  return {
+    clock,
+    gossip,
+    app,
+    fenceApp,
+    counters: createCounters(counterBuffer),
+    names: () => gossip.members(clock.now()).map(({ name }) => name),
+  };
 }
 
 t.test('the app is asked once, after it has gossiped', async (t) => {
@@ -92,4 +102,15 @@ t.test('a member whose end no frame told of does not go on looking like a foreig
   gossip.setIdentity({ ...NO_IDENTITY_RULES, dns: ['10.0.0.1', '10.0.0.2'] });
   t.strictSame(await later(), [1, 'dead']);
   t.strictSame(await later(), [1, 'dead']);
+});
+
+t.test("the rows are available before any gossip is decoded, but not during the app's first join", async (t) => {
+  const { app, fenceApp, counters, names } = scene();
+  const countFrame = (direction: 'inbound' | 'outbound') =>
+    counters.limited({ direction, transport: 'native', kind: 'stream' }, 'none', 'streams_limit');
+  countFrame('inbound');
+  t.strictSame([await fenceApp.currentRows('10.0.0.2'), app.asked], [undefined, 0]);
+  countFrame('outbound');
+  t.strictSame(await fenceApp.currentRows('10.0.0.2'), [row(1), row(2)]);
+  t.strictSame(names(), [], "the fence's own list is unchanged");
 });
