@@ -331,7 +331,7 @@ export interface Cut {
 
 /** The reasons why a data path is not ready, one sentence each. Both lists are empty if it is ready. */
 export interface NotReady {
-  /** Problems with the path itself: its sockets or the kernel rules. */
+  /** Problems with the fence's own sockets or nftables rules. */
   readonly path: readonly string[];
   readonly app: readonly string[];
 }

@@ -128,8 +128,9 @@ export function createStarter(options: StarterOptions): Starter {
       batches[batch] = [...(batches[batch] ?? []), ...stages];
     });
     waiting--;
-    // Decide once all queries have finished and at least one fence has reported a stage. For an app that was already
-    // running, decide even without a stage, because its gossip must not stay blocked while we wait for another peer.
+    // Choose the initial stage once all queries have finished and at least one fence has reported a stage. For an app
+    // that was already running, choose it even if no fence has reported one, because its gossip must not stay blocked
+    // while we wait for another peer.
     if (waiting === 0 && (reported().length > 0 || options.foundRunning)) decide();
   };
   const querySources = () => {

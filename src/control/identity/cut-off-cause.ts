@@ -17,8 +17,8 @@ export type Cause =
   | { readonly code: 'unfenced'; readonly endsAt: Stage }
   | { readonly code: 'stages_apart'; readonly lower: Stage; readonly higher: Stage }
   /**
-   * A fence rejects frames from or to `address`. `isReportedByPeer` is set if the rejecting fence is the other member's, and has
-   * told our fence about the rejections.
+   * A fence rejects frames from or to `address`. `isReportedByPeer` is set if the rejecting fence is the other
+   * member's, and has told our fence about the rejections.
    */
   | {
       readonly code: 'refused';

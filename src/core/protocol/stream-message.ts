@@ -116,7 +116,7 @@ const DONE: StreamProgress = Object.freeze({ state: 'done' });
 
 /**
  * Failures inside a compress layer that stop the reader immediately. After any other failure, the layer is still read
- * to its end, because a decompression bomb may follow.
+ * to its end, so that a decompression bomb later in the layer is detected.
  */
 const FINAL: ReadonlySet<CodecReason> = new Set([
   'length_claim',

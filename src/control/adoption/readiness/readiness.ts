@@ -221,7 +221,7 @@ function idleObjections(to: Stage, { idle = [] }: Situation): Objection[] {
   });
 }
 
-/** Returns the longest wait. Undefined if the list is empty, or if any entry does not clear by waiting alone. */
+/** Returns the longest `waitMs`. Undefined if the list is empty, or if waiting cannot resolve one of its entries. */
 export function longestWait(all: readonly { readonly waitMs?: number | undefined }[]): number | undefined {
   if (all.length === 0 || all.some(({ waitMs }) => waitMs === undefined)) return undefined;
   return all.reduce((longest, { waitMs = 0 }) => Math.max(longest, waitMs), 0);
