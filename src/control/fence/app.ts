@@ -79,13 +79,15 @@ export class FenceApp implements App {
     });
   }
 
-  async currentRows(peerAddress: string): Promise<readonly PushPullNode[] | undefined> {
-    const transport = this.transport();
-    // The app's first frame is its join, which must not be delayed. Its table is still empty at that point anyway.
-    const hasGossiped = readFrames(this.#fence.counterBuffers()).some(({ direction }) => direction === 'outbound');
+  async tableForFrame(peerAddress: string, transportBefore?: MemberTransport): Promise<PushPullAnswer | undefined> {
+    const transport = this.transport() ?? transportBefore;
+    // A new app's first frame is its join. Its table is still empty then, so do not delay that frame.
+    const hasGossiped =
+      transportBefore !== undefined ||
+      this.#fence.env.foundRunning === true ||
+      readFrames(this.#fence.counterBuffers()).some(({ direction }) => direction === 'outbound');
     if (transport === undefined || !hasGossiped || !this.#canTalkToApp()) return undefined;
-    const answer = await this.table({ address: peerAddress, transport }).catch(() => undefined);
-    return answer?.outcome === 'table' ? answer.rows : undefined;
+    return this.table({ address: peerAddress, transport }).catch(() => undefined);
   }
 
   /**

@@ -271,12 +271,18 @@ function composeKnownMembers(
     probeIdentity,
     onChange: (temporary) => admission.learn({ temporary }),
   });
-  const appMembers = createAppMembers({ clock, readTable: (address) => fence.app.currentRows(address) });
+  const appMembers = createAppMembers({
+    clock,
+    windowMs,
+    readTable: (address) => fence.app.tableForFrame(address, before.transport),
+  });
   const at = (address: string): readonly ProbeTarget[] => {
     const members = gossip?.at(address, context.now()) ?? [];
     if (members.length > 0) return members;
     const stored = rememberedMembers.of(address)?.members ?? [];
-    return stored.length > 0 ? stored.map((member) => ({ ...member, address })) : appMembers.at(address);
+    if (stored.length > 0) return stored.map((member) => ({ ...member, address }));
+    // Behind NAT, the app may share its advertised address with a peer, and a ping to the app there may not return.
+    return appMembers.at(address).filter(({ name }) => !gossip?.isApp(name));
   };
   let forgetShared = () => {};
   return {

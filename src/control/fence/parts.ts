@@ -108,11 +108,11 @@ export interface App {
    */
   refreshView(): Promise<boolean>;
   /**
-   * Requests the app's member table while a frame to `peerAddress` waits. Unlike `refreshView`, it works before the
-   * fence has decoded any gossip, and does not update the fence's own list of members. Resolves to undefined on
-   * failure. Never rejects.
+   * Like `table`, for use while a frame to `peerAddress` waits. It works before the fence has decoded any gossip.
+   * `transportBefore` is the app's transport from the state file. Resolves to undefined if the fence does not know yet
+   * how to contact the app. Never rejects.
    */
-  currentRows(peerAddress: string): Promise<readonly PushPullNode[] | undefined>;
+  tableForFrame(peerAddress: string, transportBefore?: Contact['transport']): Promise<PushPullAnswer | undefined>;
 }
 
 /** The label that a fence has learned from its app (app-modes.ts). */

@@ -4,71 +4,87 @@
  * The fence learns the ring's members by decoding gossip, so it can lag behind its app. It decodes frames up to a
  * second late, and never sees those that the kernel fallback forwards. Suppose that the fence misses a member in this
  * way, and that another ring's pod then reuses the member's address. The fence would have no name to ping there, and
- * would forward the app's broadcasts to that pod. The app's table has the name, because the app only gossips to its
- * members.
+ * would forward the app's broadcasts to that pod. The app's table still has the name.
  */
 
 import { type Clock, within } from '../../base/process/clock.ts';
 import { groupBy } from '../../base/process/group-by.ts';
 import { type Tuple, tupleOf } from '../../core/gossip/gossip.ts';
-import { REAPED_MS } from '../../core/gossip/members.ts';
-import type { PushPullNode } from '../../core/protocol/messages.ts';
-import { createSingleFlight } from '../probe/shared-answers.ts';
+import type { PushPullAnswer } from '../probe/push-pull.ts';
 
 /**
- * How long a lookup waits for the table. The waiting frame may be a join, and dskit gives up on a join after two
+ * How long lookups wait for a requested table. The waiting frame may be a join, and dskit gives up on a join after two
  * seconds.
  */
 export const TABLE_WAIT_MS = 500;
 /**
- * How long the result for an address is reused. Each request makes the app serialise its whole state, and the app may
- * keep sending to an address that is not in its table, such as a NAT gateway.
+ * How long the fence waits before it repeats a request that failed, or that found no member at an address. Each request
+ * makes the app serialise its whole state, and the app may keep sending to an address without a member, such as a NAT
+ * gateway.
  */
-export const RESULT_VALID_MS = REAPED_MS;
+export const RETRY_AFTER_MS = 30_000;
 
 export interface AppMembersOptions {
   readonly clock: Clock;
   /**
-   * Requests the app's table. `address` is the address that the app is sending to. Undefined on failure. Never rejects.
+   * How long the members of a table are remembered. The app removes a dead member from its table within a minute, but
+   * may contact that member's address for much longer.
    */
-  readTable(address: string): Promise<readonly PushPullNode[] | undefined>;
+  readonly windowMs: number;
+  /**
+   * Requests the app's table. `address` is the address that the app is sending to. Resolves to undefined if no request
+   * can be sent yet. Never rejects.
+   */
+  readTable(address: string): Promise<PushPullAnswer | undefined>;
 }
 
 export interface AppMembers {
-  /** Reads the app's table, unless a recent result covers `address`. Resolves within TABLE_WAIT_MS. Never rejects. */
+  /** Reads the app's table, unless a stored result covers `address`. Resolves within TABLE_WAIT_MS. Never rejects. */
   lookUp(address: string): Promise<void>;
-  /** Returns the members that a recent table lists at `address`, whether alive or dead. */
+  /** Returns the members that the app has listed at `address`, whether alive or dead. */
   at(address: string): readonly Tuple[];
 }
 
-export function createAppMembers({ clock, readTable }: AppMembersOptions): AppMembers {
-  const share = createSingleFlight<boolean>();
-  const results = new Map<string, { readonly members: readonly Tuple[]; readonly atMs: number }>();
+export function createAppMembers({ clock, windowMs, readTable }: AppMembersOptions): AppMembers {
+  const results = new Map<string, { readonly members: readonly Tuple[]; readonly untilMs: number }>();
+  /** The request in progress. `addresses` are those that lookups are waiting for, and `wait` is their shared wait. */
+  let request: { readonly addresses: Set<string>; readonly wait: Promise<void> } | undefined;
+  let notBeforeMs = 0;
 
-  const recentResult = (address: string): readonly Tuple[] | undefined => {
+  const storedResult = (address: string): readonly Tuple[] | undefined => {
     const result = results.get(address);
-    return result !== undefined && clock.now() - result.atMs < RESULT_VALID_MS ? result.members : undefined;
+    return result !== undefined && clock.now() < result.untilMs ? result.members : undefined;
   };
 
-  const storeTable = async (address: string): Promise<boolean> => {
-    const rows = await readTable(address);
-    if (rows === undefined) return false;
-    for (const stored of results.keys()) if (recentResult(stored) === undefined) results.delete(stored);
-    const tuples = rows.map((row) => tupleOf(row.Name, row));
-    for (const [listed, members] of groupBy(tuples, (tuple) => tuple.address))
-      results.set(listed, { members, atMs: clock.now() });
-    return true;
+  const store = (answer: PushPullAnswer, addresses: ReadonlySet<string>): void => {
+    const nowMs = clock.now();
+    if (answer.outcome !== 'table') {
+      notBeforeMs = nowMs + RETRY_AFTER_MS;
+      return;
+    }
+    for (const [address, { untilMs }] of results) if (untilMs <= nowMs) results.delete(address);
+    for (const address of addresses) results.set(address, { members: [], untilMs: nowMs + RETRY_AFTER_MS });
+    const tuples = answer.rows.map((row) => tupleOf(row.Name, row));
+    for (const [address, members] of groupBy(tuples, (tuple) => tuple.address))
+      results.set(address, { members, untilMs: nowMs + windowMs });
   };
 
-  const update = async (address: string): Promise<void> => {
-    const isStored = await share('', () => storeTable(address));
-    if (isStored && recentResult(address) === undefined) results.set(address, { members: [], atMs: clock.now() });
+  const startRequest = (address: string): NonNullable<typeof request> => {
+    const addresses = new Set<string>();
+    const stored = readTable(address).then((answer) => {
+      request = undefined;
+      if (answer !== undefined) store(answer, addresses);
+    });
+    return { addresses, wait: within(clock, TABLE_WAIT_MS, stored) };
   };
 
   return {
     async lookUp(address) {
-      if (recentResult(address) === undefined) await within(clock, TABLE_WAIT_MS, update(address));
+      if (storedResult(address) !== undefined || clock.now() < notBeforeMs) return;
+      request ??= startRequest(address);
+      request.addresses.add(address);
+      await request.wait;
     },
-    at: (address) => recentResult(address) ?? [],
+    at: (address) => storedResult(address) ?? [],
   };
 }

@@ -481,6 +481,11 @@ export class GossipView {
     };
   }
 
+  /** Whether `name` is the local app's member name. */
+  isApp(name: string): boolean {
+    return this.#members.isApp(name);
+  }
+
   /**
    * Returns our other members at an address, in any state. Alive members come first, and then the most recently
    * mentioned.

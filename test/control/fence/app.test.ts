@@ -12,14 +12,14 @@ const row = (i: number) => ({
   ...{ Incarnation: 1, State: 0, Vsn: Uint8Array.of(1, 5, 2, 0, 0, 0) },
 });
 
-function scene(pushPullNodes = 2, kind = 'transparent') {
+function scene(pushPullNodes = 2, kind = 'transparent', foundRunning = true) {
   const clock = createFakeClock();
   const gossip = createGossipView({ startedMs: 0, identity: NO_IDENTITY_RULES, graceMs: 0, proven: () => false });
   const app = { hasGossiped: false, asked: 0 };
   const counterBuffer = new ArrayBuffer(COUNTER_BYTES);
   const fence = {
     config: { mode: { kind } },
-    env: { clock, foundRunning: true },
+    env: { clock, foundRunning },
     labelModes: configOf().labelModes,
     counterBuffers: () => [counterBuffer],
     context: { ...fenceState().fence.context, payload: { keyring: () => ({}) } },
@@ -104,13 +104,16 @@ t.test('a member whose end no frame told of does not go on looking like a foreig
   t.strictSame(await later(), [1, 'dead']);
 });
 
-t.test("the rows are available before any gossip is decoded, but not during the app's first join", async (t) => {
-  const { app, fenceApp, counters, names } = scene();
+t.test("a frame gets the table before any gossip is decoded, unless it is a new app's first join", async (t) => {
+  const { app, fenceApp, counters, names } = scene(2, 'transparent', false);
   const countFrame = (direction: 'inbound' | 'outbound') =>
     counters.limited({ direction, transport: 'native', kind: 'stream' }, 'none', 'streams_limit');
+  const table = { outcome: 'table', rows: [row(1), row(2)] };
   countFrame('inbound');
-  t.strictSame([await fenceApp.currentRows('10.0.0.2'), app.asked], [undefined, 0]);
+  t.strictSame([await fenceApp.tableForFrame('10.0.0.2'), app.asked], [undefined, 0]);
+  t.strictSame(await fenceApp.tableForFrame('10.0.0.2', 'native'), table, 'the fence has restarted');
+  t.strictSame(await scene().fenceApp.tableForFrame('10.0.0.2'), table, 'the app was running before the fence');
   countFrame('outbound');
-  t.strictSame(await fenceApp.currentRows('10.0.0.2'), [row(1), row(2)]);
+  t.strictSame(await fenceApp.tableForFrame('10.0.0.2'), table);
   t.strictSame(names(), [], "the fence's own list is unchanged");
 });
