@@ -128,6 +128,7 @@ t.test('members of ours at an address, living or gone', async (t) => {
   ring.message(frame(), dead('a'));
   t.strictSame(ring.at('10.0.0.1', START_MS), [{ name: 'a', address: '10.0.0.1', port: 7946 }]);
   t.strictSame(ring.at('10.0.0.3', START_MS), []);
+  t.strictSame([ring.isApp('app'), ring.isApp('a')], [true, false]);
   t.strictSame(['a', 'c', 'd'].map(ring.stateOf), ['dead', 'alive', undefined]);
 });
 
