@@ -19,7 +19,7 @@ const MERGE = capture(
   datagram(A, B, labelled('blue', alive('x', A))),
   datagram(B, A, labelled('green', alive('x', A))),
 );
-const FINDING = /^! x at 10\.0\.0\.1:7946 is reported alive by frames with label "blue" and label "green"/m;
+const FINDING = /^! frames with label "blue" and label "green" report that x at\s+10\.0\.0\.1:7946\s+is\s+alive/m;
 
 t.test('people get a line for each frame, tables and findings', async (t) => {
   const file = join(t.testdir({ 'a.pcap': MERGE }), 'a.pcap');
@@ -89,7 +89,7 @@ t.test('what cannot be read ends with 1, what was read is shown', async (t) => {
     [join(dir, 'empty.pcap'), /empty\.pcap: it is empty\n$/],
     [join(dir, 'image.png'), /image\.png: neither pcap, pcapng nor hex text: take a capture/],
     [join(dir, 'note.txt'), /note\.txt at line 2: hex with other characters/],
-    [join(dir, 'letter.txt'), /letter\.txt: text without a packet in hex/],
+    [join(dir, 'letter.txt'), /letter\.txt: text that contains no hex dump/],
     [join(dir, 'broken.pcap'), new RegExp(`broken\\.pcap at byte ${MERGE.length}: a pcap record claims more bytes`)],
   ];
   for (const [file, why] of cases) {
