@@ -44,7 +44,9 @@ async function dskitRing(t: Test, name: string, stage: string) {
 
 t.test("a policy drops everything that comes to one dskit member's port", { skip }, async (t) => {
   const { gateway, hosts, start } = await dskitRing(t, 'one-way', 'enforce');
-  for (const host of hosts.slice(1)) start(host);
+  // The finding takes 30 s, and dskit declares a member dead after about as long. Such a ring often stays split, with
+  // or without fences, unless its members rejoin.
+  for (const host of hosts.slice(1)) start(host, { flags: '-memberlist.rejoin-interval=20s' });
   await headline(t, gateway, HEALTHY);
   const unblock = block(hosts[2], 'tcp dport 7946');
   const said = await headline(t, gateway, 'member_unreachable');
