@@ -275,7 +275,7 @@ spec:
                   description: The Helm release of the gateways. Gateways of other releases ignore status.namings.
                 namings:
                   type: object
-                  description: For each app, how its ring was named. `release` and `selector` mean that the name comes from gateway.cluster; `selector` is used if gateway.selector matches the pods. `app` means that the app's name was added to the default name. `table` means that the name comes from the built-in list of known apps. The value does not change while the app has pods.
+                  description: "For each app, how its ring was named. `release`: by the template in gateway.cluster. `app`: as APP.RELEASE.NAMESPACE. `table`: by the built-in list of known apps. `selector`: by the template, for pods that gateway.selector matches. The value does not change while the app has pods."
                   x-kubernetes-preserve-unknown-fields: true
                 members:
                   type: integer
