@@ -207,7 +207,7 @@ t.test('a ring among neighbours', { skip }, async (t) => {
     // From here on the gateways know as little as after an upgrade.
     await call('DELETE', `${podsOf('default')}/late?gracePeriodSeconds=0`);
     await writeName(null);
-    await until('the ring is told', statusOf, RegExp(`have been seen at ${namesake.ipv4},`));
+    await until('the ring is told', statusOf, RegExp(`have been seen at ${namesake.ipv4}\\. `));
     const former = gateway.process();
     await startNext(3);
     await former.kill('SIGTERM');
