@@ -30,7 +30,10 @@ import { merged, SourceResolver, type SourceStatus } from './resolver.ts';
  */
 const GOSSIP_INTERVAL_MS = 1_000;
 
-/** Pod changes within this interval are batched, because the cost of each update grows with the size of the ring. */
+/**
+ * The minimum interval between two updates from the pod list, because the cost of an update grows with the size of the
+ * ring. A change after a quiet interval applies immediately, and further changes are batched.
+ */
 const PODS_GAP_MS = 50;
 
 /** The name that messages use for the origin of the allowed addresses, for each combination of sources. */
@@ -114,7 +117,10 @@ export class FenceAdmission {
   readonly #waiting = new Set<() => void>();
   #onChange: (rules: AdmissionRules) => void = () => {};
   #cancel: (() => void) | undefined;
-  #cancelRefresh: (() => void) | undefined;
+  /** Set for PODS_GAP_MS after each update from the pod list. */
+  #cancelPodsGap: (() => void) | undefined;
+  /** Whether the pods have changed since the last update. */
+  #havePodsChanged = false;
   /** Undefined until the fence starts. */
   #subscription: Subscription | undefined;
 
@@ -285,21 +291,27 @@ export class FenceAdmission {
     this.#onChange = () => {};
     this.#resolver.stop();
     this.#subscription?.stop();
-    this.#cancelRefresh?.();
+    this.#cancelPodsGap?.();
     this.#cancel?.();
     this.#cancel = undefined;
   }
 
   #subscribe(): void {
     const { discovery, clock, onFault } = this.#options;
-    const onChange = () => {
-      this.#cancelRefresh ??= clock.after(PODS_GAP_MS, () => {
-        this.#cancelRefresh = undefined;
-        this.#resolver.renewPods();
-      });
-    };
+    const onChange = () => this.#onPodsChanged();
     this.#subscription?.stop();
     this.#subscription = discovery.subscribe(this.#config.pods, { clock, onFault, onChange });
+  }
+
+  #onPodsChanged(): void {
+    this.#havePodsChanged = this.#cancelPodsGap !== undefined;
+    if (this.#havePodsChanged) return;
+    this.#cancelPodsGap = this.#options.clock.after(PODS_GAP_MS, () => {
+      this.#cancelPodsGap = undefined;
+      if (this.#havePodsChanged) this.#onPodsChanged();
+    });
+    // A new subscription may report a change before `#subscribe` has stored it.
+    queueMicrotask(() => this.#resolver.renewPods());
   }
 
   #takeAnswer(newlyListed: readonly string[]): void {

@@ -351,8 +351,21 @@ t.test(
     await settle();
     t.strictSame(admitted(), ['10.0.0.1', '10.0.0.1']);
     setPods('10.0.0.2');
+    await settle();
+    t.strictSame(admitted(), ['10.0.0.2', '10.0.0.2'], 'the first change applies without a delay');
+    setPods('10.0.0.3');
+    await clock.pass(49);
+    t.strictSame(admitted(), ['10.0.0.2', '10.0.0.2'], 'the next changes are batched');
+    await clock.pass(1);
+    t.strictSame(admitted(), ['10.0.0.3', '10.0.0.3']);
     await clock.pass(50);
-    t.strictSame(admitted(), ['10.0.0.2', '10.0.0.2']);
+    setPods('10.0.0.2');
+    await settle();
+    t.strictSame(
+      admitted(),
+      ['10.0.0.2', '10.0.0.2'],
+      'after a quiet interval, a change applies without a delay again',
+    );
 
     const lastSuccessMs = clock.now();
     rings.setProblem('no connection');
