@@ -8,7 +8,7 @@ import type { Host } from './lab.ts';
 import { parseMetrics, type Sample } from './metrics.ts';
 import type { LabProcess } from './process.ts';
 
-const ADMIN_PORT = 9746;
+export const ADMIN_PORT = 9746;
 const API_PORT = 8001;
 export const API_URL = `http://127.0.0.1:${API_PORT}`;
 const API_SERVER = readFileSync(join(import.meta.dirname, 'api-server.cjs'), 'utf8');

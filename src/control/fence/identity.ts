@@ -67,7 +67,7 @@ export interface FenceIdentity {
 
 export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceIdentity {
   const { context } = fence;
-  const { clock, adminPort, pods } = fence.env;
+  const { clock, adminPort, pods, wasPodDeleted } = fence.env;
   const { gossip } = fence.inspection;
   const { admission, evidence, probes, own, stage } = parts;
   const { ownLabelMs } = fence.proofs;
@@ -84,10 +84,8 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
     if (adminPort === 0 || isStopped) return false;
     // The API server lists a new pod only some seconds after the pod starts. In the meantime, the new pod's gateway can
     // confirm that it runs one of this ring's fences at the address. That gateway must belong to the same Ringfence
-    // installation. The local fence then allows the address for at most a minute.
-    //
-    // This has a weakness. The pod may be deleted before it is listed, or its gateway may not have seen the deletion
-    // yet. The local fence then allows the next owner of the address for up to that minute.
+    // installation. The local fence then allows the address for at most a minute. If the pod is deleted before its
+    // address is listed, the next owner of the address is allowed for the rest of that minute.
     const isUnlisted = lacksListing(context.admission(), address);
     const roster = isUnlisted ? fence.ring.leader.fencesAt(address) : undefined;
     // After a pod is deleted, its fence stays on the leader's list for some seconds. So trust the list only if no
@@ -95,7 +93,11 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
     // address, the new pod's fence must respond on the admin port.
     if (fencesOfRing(roster, fence.config).length > 0 && pods?.at(new Set([address])).length === 0) return true;
     const fences = fencesOfRing(await probes.queryAdmin(address), fence.config);
-    return fences.some(({ installation }) => !isUnlisted || installation === fence.config.installation);
+    return fences.some(({ installation, podUid }) => {
+      // The other gateway may not have seen yet that its pod was deleted.
+      if (podUid !== undefined && wasPodDeleted?.(podUid) === true) return false;
+      return !isUnlisted || installation === fence.config.installation;
+    });
   };
   const respondsWithOwnLabel = async (address: string) =>
     !lacksListing(context.admission(), address) && checkLabel(address);

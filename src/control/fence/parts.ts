@@ -74,6 +74,8 @@ export interface FenceEnv {
   readonly pods?: PodDirectory;
   /** Whether the gateway on the pod's node confirms that the pod has the address now. */
   readonly podHasAddress?: (pod: DirectoryPod, address: string) => Promise<boolean>;
+  /** Whether the gateway saw the deletion of the member pod with this UID. */
+  readonly wasPodDeleted?: (uid: string) => boolean;
   /** Whether the app was gossiping before the fence started. By default the app is assumed to be new. */
   readonly foundRunning?: boolean;
   /** At a gateway: the UID of the app's pod. */

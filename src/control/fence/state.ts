@@ -45,6 +45,7 @@ export interface FenceState {
     readonly stateFile?: Pick<StateFile, 'problem'> | undefined;
     readonly pods?: PodDirectory;
     readonly foundRunning?: boolean;
+    readonly podUid?: string;
   };
   /** Which frames carry the label: the configured label modes, combined with those learned from the app. */
   readonly labelModes: AppModes;

@@ -414,6 +414,8 @@ export interface AnsweredFence {
    * Kubernetes clusters.
    */
   readonly installation?: string | undefined;
+  /** The UID of the app's pod. Only a gateway of 0.2.0 or later reports it. */
+  readonly podUid?: string | undefined;
   /** The member name of the fence's app, or null while the name is unknown. */
   readonly member: string | null;
   /**
@@ -474,6 +476,7 @@ function readFence(value: unknown): AnsweredFence | undefined {
     wantedLabel,
     isLabelConfirmed,
     installation,
+    podUid,
     member,
     advertises,
     stage: named,
@@ -494,6 +497,7 @@ function readFence(value: unknown): AnsweredFence | undefined {
     ...(proposes && { wantedLabel }),
     ...(isLabelConfirmed === true && { isLabelConfirmed }),
     ...(typeof installation === 'string' && installation.length <= MEMBER_MAX_CHARS && { installation }),
+    ...(typeof podUid === 'string' && podUid.length <= MEMBER_MAX_CHARS && { podUid }),
     member,
     ...(typeof advertises === 'string' && advertises.length <= MEMBER_MAX_CHARS && { advertises }),
     stage,

@@ -166,7 +166,8 @@ export class GatewayAssembly {
       ),
     });
     const podHasAddress = createPodAddressCheck({ ...peerOptions, api, clock, installation });
-    const guardEnv: GuardEnv = { ...this.#guardEnv(node, token, stateFile), podHasAddress };
+    const wasPodDeleted = (uid: string): boolean => gateway.wasDeleted(uid);
+    const guardEnv: GuardEnv = { ...this.#guardEnv(node, token, stateFile), podHasAddress, wasPodDeleted };
     const gateway = createGateway({
       node: nodeName,
       namespaces,

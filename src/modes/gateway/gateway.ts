@@ -15,6 +15,7 @@ import { objectNameOf } from '../../inputs/kubernetes/gossip-ring.ts';
 import { fieldsOf, type Pod } from '../../inputs/kubernetes/pod.ts';
 import { appOfMember } from './app-namings.ts';
 import { isFencedFromStart } from './configured-stage.ts';
+import { DeletedPods } from './deleted-pods.ts';
 import { type PreviousPods, removeLeftovers } from './node/leftovers.ts';
 import { OpenPorts } from './open-ports.ts';
 import { type PodFacts, type PodOrigin, type PodPlan, planPod, type SpecOf } from './plan.ts';
@@ -56,6 +57,8 @@ export interface Gateway {
   unfencedPorts(): readonly UnfencedPort[];
   /** The selected pods of all nodes. */
   members(): readonly PlannedMember[];
+  /** Whether this gateway saw the deletion of the member pod with this UID. */
+  wasDeleted(uid: string): boolean;
   /** Schedules a new planning pass. Call it when any input from the options has changed. */
   refresh(): void;
   start(): void;
@@ -96,6 +99,7 @@ export function createGateway(options: GatewayOptions): Gateway {
   const reconcilers = new Map<string, PodReconciler>();
   const membersByUid = new Map<string, CachedMember>();
   const differences = new Differences<CachedMember>();
+  const deletedPods = new DeletedPods();
   const byApp = new LiveGroups<CachedMember>(appOfMember);
   const byRing = new LiveGroups<CachedMember>(({ rings = [] }) => rings.map(({ cluster }) => cluster));
   /**
@@ -157,6 +161,7 @@ export function createGateway(options: GatewayOptions): Gateway {
     const changes = differences.take(selected);
     for (const { pod } of changes.removed) membersByUid.delete(pod.uid);
     for (const one of changes.added) membersByUid.set(one.pod.uid, one);
+    deletedPods.update(changes, pods);
     byApp.apply(changes);
     appNamings.update(byApp.all, advanced, options.settings());
     for (const ring of byRing.apply(changes)) {
@@ -223,6 +228,7 @@ export function createGateway(options: GatewayOptions): Gateway {
     pods: () => all().flatMap((reconciler) => reconciler.status() ?? []),
     unfencedPorts: () => openPorts.unfenced(),
     members: () => selected,
+    wasDeleted: (uid) => deletedPods.has(uid),
     refresh,
     start: tick,
     async stop() {

@@ -70,7 +70,7 @@ function showGateways(rings: ProcessState['rings']) {
 function briefOf(fence: FenceState) {
   const { config, adoption, inspection } = fence;
   const { machine } = adoption;
-  const { clock } = fence.env;
+  const { clock, podUid } = fence.env;
   const wantedLabel = wantedLabelOf(fence);
   const refusals = adoption
     .cutOffs()
@@ -85,6 +85,7 @@ function briefOf(fence: FenceState) {
     ...(wantedLabel !== undefined && { wantedLabel }),
     ...(config.isLabelConfirmed && { isLabelConfirmed: true }),
     ...(config.installation !== undefined && { installation: config.installation }),
+    ...(podUid !== undefined && { podUid }),
     member: inspection.gossip?.app() ?? null,
     ...natEndpointOf(fence),
     stage: machine.stage(),

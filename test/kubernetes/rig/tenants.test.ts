@@ -1,9 +1,13 @@
 /** What the neighbours cannot do to a ring of serf at `enforce`: other namespaces of a real API server, and a ring of the same name in another cluster. */
 import { readFileSync } from 'node:fs';
 import t from 'tap';
+import { ADOPTION_PATH } from '../../../src/control/probe/fleet.ts';
+import { STRANGER_WAIT_MS } from '../../../src/inputs/config/lookup-times.ts';
 import { RING_KIND, ringsPath } from '../../../src/inputs/kubernetes/gossip-ring.ts';
+import { ASK_AGAIN_MS } from '../../../src/proxy/pending-frames.ts';
 import { copyDist } from '../../lab/dist.ts';
-import { installGateway, podManifest, runningStatus, startGateway } from '../../lab/gateway.ts';
+import { ADMIN_PORT, installGateway, podManifest, runningStatus, startGateway } from '../../lab/gateway.ts';
+import { fetchIn } from '../../lab/http.ts';
 import { createLab, type Host, takePriorityOfHosts } from '../../lab/lab.ts';
 import { LAB_TOOLS, requireTools } from '../../lab/tools.ts';
 import { matches } from '../../matches.ts';
@@ -23,6 +27,10 @@ const GATEWAY_LABELS = {
 };
 /** More than a round of the leader. */
 const ROUND_MS = 6_000;
+/** Responds to every request on the admin port with its first argument. */
+const MOCK_FENCE = `require('node:http')
+  .createServer((_, response) => response.end(process.argv[1]))
+  .listen(${ADMIN_PORT}, () => console.log('up'))`;
 
 t.test('a ring among neighbours', { skip }, async (t) => {
   takePriorityOfHosts();
@@ -76,7 +84,7 @@ t.test('a ring among neighbours', { skip }, async (t) => {
   await until('the members meet', () => second.join(first), /true/);
   await until('the ring is at enforce', statusOf, /"needsListing":true.*"stages":\["enforce"\]/);
 
-  await t.test("a deleted pod's address admits nobody, although the leader's roster still has its fence", async (t) => {
+  await t.test("a deleted pod's address is rejected", async (t) => {
     const labels = { 'app.kubernetes.io/part-of': 'memberlist', 'app.kubernetes.io/instance': 'mimir' };
     const metadata = { labels, annotations: { 'ringfence.dev/stage': 'accept' } };
     const [survivor, crashed] = [await addMember('mimir-0', metadata), await addMember('mimir-1', metadata)];
@@ -86,15 +94,29 @@ t.test('a ring among neighbours', { skip }, async (t) => {
     // One round collects the fences, and the next one hands out the roster.
     await sleep(2 * ROUND_MS);
 
-    // A real pod loses its network before the API server drops it, so its fence answers no more questions.
     const host = hosts.pop() as Host;
-    const refuse = 'chain input { type filter hook input priority 0; tcp dport 9746 reject with tcp reset; }';
-    host.exec('nft', [`table inet gone { ${refuse}; }`]);
+    const response = JSON.parse(await fetchIn(node, `http://${host.ipv4}:${ADMIN_PORT}${ADOPTION_PATH}`));
     await crashed.process.kill('SIGKILL');
     await call('DELETE', `${podsOf('default')}/mimir-1?gracePeriodSeconds=0`);
-    await until('its fence has ended', () => host.exec('ss', ['-Hltn']).trim(), /^""$/);
+    // Poll quickly, so that the join arrives right after the gateway has seen the deletion.
+    const hasFence = () => host.exec('ss', ['-Hltn']).trim() !== '';
+    for (let i = 0; i < 5_000 && hasFence(); i++) await sleep(1);
+    t.equal(hasFence(), false, 'the fence has stopped');
     host.exec('nft', ['flush ruleset']);
-    t.equal(await (await APPS.serf(lab, host, 'ipv4')).join(survivor), false);
+    const nextOwner = await APPS.serf(lab, host, 'ipv4');
+    t.equal(await nextOwner.join(survivor), false, "immediately, although the leader's roster still has its fence");
+
+    const joinWhileFenceResponds = async (body: object) => {
+      const fence = host.spawn('node', ['-e', MOCK_FENCE, JSON.stringify(body)]);
+      await fence.waitFor(/^up$/);
+      // The survivor's fence must be able to look the address up again.
+      await sleep(STRANGER_WAIT_MS + ASK_AGAIN_MS);
+      return nextOwner.join(survivor).finally(() => fence.kill('SIGKILL'));
+    };
+    t.equal(await joinWhileFenceResponds(response), false, 'while a slower gateway still runs its fence');
+    const ofNewPod = { ...response, fences: [{ ...response.fences[0], podUid: 'not-listed-yet' }] };
+    t.equal(await joinWhileFenceResponds(ofNewPod), true, 'until a new pod of the ring has the address');
+    await nextOwner.process.kill('SIGKILL');
   });
 
   await t.test('an older object and a Pending pod in another namespace do not count', async (t) => {
