@@ -31,8 +31,8 @@ import { merged, SourceResolver, type SourceStatus } from './resolver.ts';
 const GOSSIP_INTERVAL_MS = 1_000;
 
 /**
- * The minimum interval between two updates from the pod list, because the cost of an update grows with the size of the
- * ring. A change after a quiet interval applies immediately, and further changes are batched.
+ * After the listed addresses have changed, pod changes are batched for this long, because the cost of an update grows
+ * with the size of the ring. At other times, a pod change applies immediately.
  */
 const PODS_GAP_MS = 50;
 
@@ -117,7 +117,7 @@ export class FenceAdmission {
   readonly #waiting = new Set<() => void>();
   #onChange: (rules: AdmissionRules) => void = () => {};
   #cancel: (() => void) | undefined;
-  /** Set for PODS_GAP_MS after each update from the pod list. */
+  /** Cancels the batching timer (PODS_GAP_MS). Undefined while no timer is running. */
   #cancelPodsGap: (() => void) | undefined;
   /** Whether the pods have changed since the last update. */
   #havePodsChanged = false;
@@ -298,23 +298,26 @@ export class FenceAdmission {
 
   #subscribe(): void {
     const { discovery, clock, onFault } = this.#options;
-    const onChange = () => this.#onPodsChanged();
+    const onChange = () => {
+      this.#havePodsChanged = true;
+      // A new subscription may report a change before it is stored below.
+      queueMicrotask(() => this.#applyPodChanges());
+    };
     this.#subscription?.stop();
     this.#subscription = discovery.subscribe(this.#config.pods, { clock, onFault, onChange });
   }
 
-  #onPodsChanged(): void {
-    this.#havePodsChanged = this.#cancelPodsGap !== undefined;
-    if (this.#havePodsChanged) return;
-    this.#cancelPodsGap = this.#options.clock.after(PODS_GAP_MS, () => {
-      this.#cancelPodsGap = undefined;
-      if (this.#havePodsChanged) this.#onPodsChanged();
-    });
-    // A new subscription may report a change before `#subscribe` has stored it.
-    queueMicrotask(() => this.#resolver.renewPods());
+  #applyPodChanges(): void {
+    if (!this.#havePodsChanged || this.#cancelPodsGap !== undefined) return;
+    this.#havePodsChanged = false;
+    this.#resolver.renewPods();
   }
 
   #takeAnswer(newlyListed: readonly string[]): void {
+    this.#cancelPodsGap ??= this.#options.clock.after(PODS_GAP_MS, () => {
+      this.#cancelPodsGap = undefined;
+      this.#applyPodChanges();
+    });
     this.#listed = new Set(this.#resolver.listed());
     if (this.answered()) this.#answeredMs ??= this.#options.clock.now();
     this.#updateIdentity();

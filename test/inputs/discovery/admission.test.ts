@@ -350,6 +350,10 @@ t.test(
     for (const fence of fences) fence.start(() => {});
     await settle();
     t.strictSame(admitted(), ['10.0.0.1', '10.0.0.1']);
+    await clock.pass(50);
+    // Like a sidecar's watch, this reports a change that leaves the addresses as they are.
+    rings.setProblem(undefined);
+    await settle();
     setPods('10.0.0.2');
     await settle();
     t.strictSame(admitted(), ['10.0.0.2', '10.0.0.2'], 'the first change applies without a delay');
