@@ -85,7 +85,7 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
     // The API server lists a new pod only some seconds after the pod starts. In the meantime, the new pod's gateway can
     // confirm that it runs one of this ring's fences at the address. That gateway must belong to the same Ringfence
     // installation. The local fence then allows the address for at most a minute. If the pod is deleted before its
-    // address is listed, the next owner of the address is allowed for the rest of that minute.
+    // address has been listed for a second, the next owner of the address is allowed for the rest of that minute.
     const isUnlisted = lacksListing(context.admission(), address);
     const roster = isUnlisted ? fence.ring.leader.fencesAt(address) : undefined;
     // After a pod is deleted, its fence stays on the leader's list for some seconds. So trust the list only if no
@@ -234,7 +234,7 @@ function composeKnownMembers(
   probeIdentity: IdentityProbe,
 ): KnownMembers {
   const { context } = fence;
-  const { clock, stateFile, podUid } = fence.env;
+  const { clock, stateFile, podUid, pods } = fence.env;
   const { gossip } = fence.inspection;
   const { name, label, memory } = fence.config;
   const { windowMs } = memory;
@@ -268,6 +268,10 @@ function composeKnownMembers(
     rememberedMembers,
     isAllowlisted: (address) => stage() === 'observe' || context.admission().admits(address),
     isListedPod: (address) => admission.namedBy(address) === 'listing' && !admission.listedByDns().includes(address),
+    // Only addresses that are not on the allowlist are looked up. So a selected pod that has or had the address was
+    // deleted, has moved, or belongs to another ring.
+    hasLostAddress: (address) =>
+      admission.admitsOnlyPods() && pods?.at(new Set([address])).some(({ pod }) => pod.isSelected) === true,
     byListing: () => fence.config.sources.length > 0,
     answeredMs: () => admission.answeredMs(),
     probeIdentity,

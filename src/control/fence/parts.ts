@@ -74,7 +74,7 @@ export interface FenceEnv {
   readonly pods?: PodDirectory;
   /** Whether the gateway on the pod's node confirms that the pod has the address now. */
   readonly podHasAddress?: (pod: DirectoryPod, address: string) => Promise<boolean>;
-  /** Whether the gateway saw the deletion of the member pod with this UID. */
+  /** Whether the member pod with this UID was deleted while the gateway was running. */
   readonly wasPodDeleted?: (uid: string) => boolean;
   /** Whether the app was gossiping before the fence started. By default the app is assumed to be new. */
   readonly foundRunning?: boolean;

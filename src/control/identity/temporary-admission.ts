@@ -35,6 +35,11 @@ interface TemporaryAdmissionOptions {
    * cannot outlast the pod.
    */
   isListedPod(address: string): boolean;
+  /**
+   * Whether the API server has shown that the stored member no longer has the address. A force-deleted pod's app may
+   * still respond there, so a response to a ping does not prove otherwise.
+   */
+  hasLostAddress(address: string): boolean;
   /** Whether the allowlist depends on DNS or the API server. */
   byListing(): boolean;
   /**
@@ -120,7 +125,8 @@ export function createTemporaryAdmission(options: TemporaryAdmissionOptions): Te
     return true;
   };
   const inquire = async ({ address, reached }: UnclearPeer): Promise<boolean> => {
-    const known = hasDns(Number.NEGATIVE_INFINITY) ? undefined : rememberedMembers.of(address);
+    const isOutdated = hasDns(Number.NEGATIVE_INFINITY) || options.hasLostAddress(address);
+    const known = isOutdated ? undefined : rememberedMembers.of(address);
     const members = known?.members ?? [];
     if (known !== undefined && members.length === 0 && !hasAnswered()) {
       admit(address, known.atMs + windowMs - clock.now(), true);

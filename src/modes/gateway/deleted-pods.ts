@@ -21,17 +21,18 @@ export class DeletedPods {
   }
 
   /**
-   * Takes the changes to the selected pods, and all pods that the API server lists. A pod that is still listed does not
-   * count as deleted, because a gateway with other settings may still fence it.
+   * Takes the changes to the selected pods, and all pods in this gateway's watches. A pod counts as deleted once it has
+   * left the watches, which also happens if its Kubernetes labels stop matching. A pod that is still watched but no
+   * longer selected does not count, because a gateway with other settings may still fence it.
    */
-  update({ added, removed }: Changes<{ readonly pod: PodId }>, listed: readonly PodId[]): void {
+  update({ added, removed }: Changes<{ readonly pod: PodId }>, watched: readonly PodId[]): void {
     const gone = new Set(removed.map(({ pod }) => pod.uid));
     for (const { pod } of added) {
       gone.delete(pod.uid);
       this.#uids.delete(pod.uid);
     }
     if (gone.size === 0) return;
-    for (const { uid } of listed) gone.delete(uid);
+    for (const { uid } of watched) gone.delete(uid);
     for (const uid of gone) this.#uids.put(uid, true, false);
   }
 }

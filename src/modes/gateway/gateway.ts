@@ -57,7 +57,7 @@ export interface Gateway {
   unfencedPorts(): readonly UnfencedPort[];
   /** The selected pods of all nodes. */
   members(): readonly PlannedMember[];
-  /** Whether this gateway saw the deletion of the member pod with this UID. */
+  /** Whether the member pod with this UID was deleted while this gateway was running (deleted-pods.ts). */
   wasDeleted(uid: string): boolean;
   /** Schedules a new planning pass. Call it when any input from the options has changed. */
   refresh(): void;

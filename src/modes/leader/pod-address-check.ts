@@ -1,10 +1,6 @@
 /**
  * Asks the gateway on a pod's node whether the pod has a given address. The check has to work after a power cut, so the
  * gateways ask each other directly instead of relying on the leader.
- *
- * The API server may not list a new pod yet. In that case, the gateway on the pod's node can confirm the pod's address
- * to the other gateways for up to a minute. If the pod is deleted during that minute, its address stays allowed until
- * the minute is over.
  */
 
 import { type Clock, timeoutSignal } from '../../base/process/clock.ts';

@@ -22,6 +22,7 @@ function stand() {
     known: known as RememberedAddress | undefined,
     named: false,
     isPodListed: false,
+    hasLostAddress: false,
     byListing: true,
     dnsMs: undefined as number | undefined,
     outcome: 'silent' as PingResult['outcome'],
@@ -37,6 +38,7 @@ function stand() {
     rememberedMembers: { of: () => now.known, confirm: (address) => confirmed.push(address) },
     isAllowlisted: () => now.named,
     isListedPod: () => now.isPodListed,
+    hasLostAddress: () => now.hasLostAddress,
     byListing: () => now.byListing,
     answeredMs: () => now.dnsMs,
     async probeIdentity(address, members) {
@@ -192,4 +194,13 @@ t.test('without datagrams, or without a label of ours on the way, nobody is aske
   t.equal(await createLabelCheck({ ...rest, round: () => undefined })(ADDRESS), false);
   const round = () => ({ packet: undefined, stream: async () => t.fail('a connection') as never, close() {} });
   t.equal(await createLabelCheck({ ...rest, round })(ADDRESS), false);
+});
+
+t.test('a stored member that has lost its address is not pinged, but a new fence there still counts', async (t) => {
+  const it = stand();
+  Object.assign(it.now, { outcome: 'answered', hasLostAddress: true });
+  t.equal(await it.lookUp(CALLED), false);
+  t.strictSame(it.asked, [`call ${ADDRESS}`]);
+  it.now.fenced = true;
+  t.equal(await it.lookUp(CALLED), true);
 });

@@ -1,0 +1,38 @@
+/** A force-deleted pod's app keeps running for a moment. Its responses must not keep its address on the allowlist. */
+import { existsSync, readFileSync } from 'node:fs';
+import t from 'tap';
+import type { Status } from '../../src/report/admin/status.ts';
+import { copyDist } from '../lab/dist.ts';
+import { ADMIN_PORT, startGateway } from '../lab/gateway.ts';
+import { createLab } from '../lab/lab.ts';
+import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
+import { until } from '../netns/transparent-kit.ts';
+import { type Agent, startAgent } from './serf-agents.ts';
+
+const skip = requireTools([...LAB_TOOLS, 'setcap', 'serf']);
+
+t.test("a deleted pod is rejected in a fence's first minute, while stored members are pinged", { skip }, async (t) => {
+  const lab = createLab({ name: 'gw-deleted' });
+  const dist = copyDist();
+  t.teardown(() => lab.close().then(dist.remove));
+  const start = (name: string) => startAgent(lab, lab.addHost(name), 'ipv4');
+  const [survivor, deleted] = await Promise.all([start('survivor'), start('deleted')]);
+  const gateway = await startGateway(lab.addHost('node'), dist, { stage: 'accept' });
+  const setPods = (...agents: Agent[]) =>
+    gateway.setPods(agents.map(({ host, name }) => ({ host, name, release: 'red' })));
+  const stages = async () => ((await gateway.get('/api/v1/status')) as Status).fences.map(({ stage }) => stage).join();
+
+  await setPods(survivor, deleted);
+  await until('two fences', async () => (await stages()) === 'accept,accept');
+  t.equal((await deleted.join(survivor)).ok, true);
+  const isStored = () =>
+    existsSync(gateway.stateFile) && /"name":\s*"deleted"/.test(readFileSync(gateway.stateFile, 'utf8'));
+  await until('the member is stored', isStored);
+
+  await setPods(survivor);
+  await until('its fence has stopped', () => !deleted.host.exec('ss', ['-Hltn']).includes(`:${ADMIN_PORT} `));
+  t.equal((await deleted.join(survivor)).ok, false);
+
+  await setPods(survivor, deleted);
+  await until('a listed pod joins again', async () => (await deleted.join(survivor)).ok);
+});
