@@ -206,9 +206,9 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
     },
     peerStages: () => probes.fleet.queryStages(expected()),
     async recheckFences() {
-      const hasAsked = await probes.fleet.recheck();
-      if (hasAsked) evidence.invalidate();
-      return hasAsked;
+      const hasNewAnswers = await probes.fleet.recheck();
+      if (hasNewAnswers) evidence.invalidate();
+      return hasNewAnswers;
     },
     missing: identity.missing.all,
     watchPeers() {

@@ -144,7 +144,8 @@ export interface Fleet {
   /**
    * Refreshes the data before the status is shown. It queries an address if the last response showed no fence there, or
    * a fence at a different stage than ours. So it sends nothing if every member has a fence at our stage. Resolves
-   * within RECHECK.waitMs to whether it queried any address. Never rejects.
+   * within RECHECK.waitMs to whether any response was stored since the previous call, also by a periodic query. If so,
+   * the caller must discard what it has cached from earlier responses. Never rejects.
    */
   recheck(): Promise<boolean>;
   start(): void;
@@ -181,6 +182,12 @@ export function createFleet(options: FleetOptions): Fleet {
   const { clock, intervalMs, ask, leader, share = noSharing, shareFresh = noSharing, ring, targets, admits } = options;
   const answers = new Map<string, Answered>();
   const turns = new ProbeRotation();
+  /** Whether a response was stored since the last `recheck`. */
+  let hasNewAnswers = false;
+  const keep = (address: string, answered: Answered): void => {
+    answers.set(address, answered);
+    hasNewAnswers = true;
+  };
   /**
    * Returns the stage of our ring's fence in a response. Returns undefined if that fence is still starting. Also
    * returns undefined if that fence's app has opened the gossip port, but the fence does not know the app's member name
@@ -232,13 +239,13 @@ export function createFleet(options: FleetOptions): Fleet {
     // A query to a busy machine may time out once. So keep the last response, with its original age, until a second
     // consecutive timeout.
     const keeps = late && before?.answer.outcome === 'fences' && !before.missed;
-    answers.set(address, keeps ? { ...before, missed: true } : { answer, askedMs, atMs: clock.now(), missed: false });
+    keep(address, keeps ? { ...before, missed: true } : { answer, askedMs, atMs: clock.now(), missed: false });
   };
 
   /** Stores the leader's data about the address in `answers`. Returns false if the leader has none. */
   const copyRoster = (address: string): boolean => {
     const roster = fromRoster(address);
-    if (roster !== undefined) answers.set(address, { atMs: clock.now(), missed: false, ...roster });
+    if (roster !== undefined) keep(address, { atMs: clock.now(), missed: false, ...roster });
     return roster !== undefined;
   };
 
@@ -257,14 +264,17 @@ export function createFleet(options: FleetOptions): Fleet {
       .sort(([, a], [, b]) => a.askedMs - b.askedMs)
       .slice(0, RECHECK.addresses)
       .map(([address]) => address);
-    if (due.length === 0) return false;
-    await visitNow(due, {
-      clock,
-      inFlightMax: FLEET_IN_FLIGHT_MAX,
-      waitMs: RECHECK.waitMs,
-      visit: (address) => visit(address, shareFresh),
-    });
-    return true;
+    if (due.length > 0) {
+      await visitNow(due, {
+        clock,
+        inFlightMax: FLEET_IN_FLIGHT_MAX,
+        waitMs: RECHECK.waitMs,
+        visit: (address) => visit(address, shareFresh),
+      });
+    }
+    const result = hasNewAnswers;
+    hasNewAnswers = false;
+    return result;
   };
   const once = createSingleFlight<boolean>();
 

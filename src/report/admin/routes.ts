@@ -129,8 +129,8 @@ export async function route(
  * first request, so that it does not show cached stages.
  */
 async function recheckFences({ fences }: ProcessState, feed: OverviewFeed | undefined): Promise<void> {
-  const haveAsked = await Promise.all(fences.map(({ adoption }) => adoption.recheckFences()));
-  if (haveAsked.includes(true)) feed?.expire();
+  const haveNewAnswers = await Promise.all(fences.map(({ adoption }) => adoption.recheckFences()));
+  if (haveNewAnswers.includes(true)) feed?.expire();
 }
 
 async function retire(view: ProcessState, request: AdminRequest, writeToken: WriteToken): Promise<AdminResponse> {

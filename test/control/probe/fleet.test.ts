@@ -584,6 +584,17 @@ t.test('after a step, an earlier answer with another stage is outdated until the
   t.strictSame(state.asked, [], 'a ring at one stage is not asked');
 });
 
+t.test('a recheck also reports a response that a periodic query has stored', async (t) => {
+  const { clock, fleet, state, shown, recheck } = await afterStep();
+  await recheck();
+  state.answers.set('10.0.0.1', fences(fence('a', { stage: 'label' })));
+  await clock.pass(INTERVAL_MS);
+  fleet.stop();
+  t.equal(shown(), 'label');
+  state.asked = [];
+  t.strictSame([await recheck(), await recheck(), state.asked], [true, false, []]);
+});
+
 t.test('a recheck is limited in time and in questions', async (t) => {
   const { clock, fleet, state, recheck } = await afterStep();
   state.askMs = 10 * RECHECK.waitMs;
