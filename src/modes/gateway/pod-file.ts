@@ -15,8 +15,13 @@ import { type AppRecord, NAMINGS } from './app-namings.ts';
 import type { OtherGateways } from './other-gateways.ts';
 
 const VERSION = 1;
-/** How long changes are batched before they are written. A rollout changes hundreds of pods within minutes. */
-const WRITE_DELAY_MS = 10_000;
+/**
+ * How long changes are batched before they are written. The delay is short, because a power cut loses unwritten
+ * changes, and the next gateway needs the pods' previous addresses to recognise other rings' members.
+ */
+export const WRITE_DELAY_MS = 2_000;
+/** The minimum interval between two writes. A rollout changes hundreds of pods within minutes. */
+export const WRITE_INTERVAL_MS = 10_000;
 /**
  * How often the pod file is rewritten even if nothing has changed. Without this, the file in a quiet cluster would
  * become older than AGE_MAX_MS and could not be used.
@@ -95,9 +100,11 @@ export async function openPodFile(options: PodFileOptions): Promise<PodFile> {
   let cancel: (() => void) | undefined;
   let writing: Promise<void> | undefined;
   let isDiscarded = false;
+  let writtenMs = Number.NEGATIVE_INFINITY;
   const write = async () => {
     const cluster = snapshot();
     if (cluster === undefined || isDiscarded) return;
+    writtenMs = clock.now();
     const annotations = Object.fromEntries(cluster.annotations);
     const pods = cluster.pods.map((pod) => (options.isSelected(pod) ? pod : markOptedOut(pod)));
     // Leave out the keys `needsListing` and `installation`, because an earlier Ringfence release rejects a spec that
@@ -125,7 +132,8 @@ export async function openPodFile(options: PodFileOptions): Promise<PodFile> {
   return {
     atStart: await load(options),
     scheduleWrite() {
-      cancel ??= clock.after(WRITE_DELAY_MS, startWrite);
+      const delayMs = Math.max(WRITE_DELAY_MS, writtenMs + WRITE_INTERVAL_MS - clock.now());
+      cancel ??= clock.after(delayMs, startWrite);
     },
     async discard() {
       isDiscarded = true;

@@ -2,9 +2,15 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { hasMemberLabel } from '../../../src/modes/gateway/known-apps.ts';
-import { type ClusterSnapshot, openPodFile } from '../../../src/modes/gateway/pod-file.ts';
+import {
+  type ClusterSnapshot,
+  openPodFile,
+  WRITE_DELAY_MS,
+  WRITE_INTERVAL_MS,
+} from '../../../src/modes/gateway/pod-file.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
 import { matches } from '../../matches.ts';
+import { until } from '../../proxy/sockets.ts';
 import { alertmanagerPod, podOf, tempoPod } from './pods.ts';
 
 const DAY_MS = 24 * 60 * 60 * 1_000;
@@ -46,6 +52,26 @@ t.test('what was known is there after a restart', async (t) => {
   t.equal(JSON.parse(readFileSync(file, 'utf8')).version, 1);
   clock.stepWall(DAY_MS + 1);
   t.equal((await open()).atStart, undefined, 'but not for ever');
+});
+
+t.test('a change is written soon, but further changes wait for the minimum interval', async (t) => {
+  const { clock, world, problems, open } = setUp(t);
+  const file = await open();
+  file.scheduleWrite();
+  await clock.pass(WRITE_DELAY_MS);
+  world.known = cluster;
+  file.scheduleWrite();
+  await clock.pass(WRITE_DELAY_MS);
+  await until('the first write', () => problems.length === 1);
+  t.strictSame((await open()).atStart, cluster, 'it survives a power cut');
+
+  world.known = { ...cluster, pods: [] };
+  file.scheduleWrite();
+  await clock.pass(WRITE_INTERVAL_MS - 1);
+  t.strictSame((await open()).atStart, cluster);
+  await clock.pass(1);
+  await until('the second write', () => problems.length === 2);
+  t.strictSame((await open()).atStart, world.known);
 });
 
 t.test('Services are kept in a file of version 1, and one that cannot be read costs no pod', async (t) => {
