@@ -129,8 +129,9 @@ function createProgram(finish: Finish): Command {
     .command('network-policy')
     .description('print Kubernetes NetworkPolicies that restrict the gossip of each ring to its own pods')
     .requiredOption('-c, --config <file>', 'configuration file')
-    .action(async ({ config }: { config: string }) =>
-      finish((await import('./gateway/network-policy.ts')).printNetworkPolicies(config)),
+    .option('--gossip-only', "do not open the members' other ports; use this in a default-deny namespace")
+    .action(async ({ config, gossipOnly = false }: { config: string; gossipOnly?: boolean }) =>
+      finish((await import('./gateway/network-policy.ts')).printNetworkPolicies(config, { gossipOnly })),
     );
   addWebhookCommand(program, finish);
   addOnline(program, finish);

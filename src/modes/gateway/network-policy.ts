@@ -19,9 +19,18 @@ export interface RingPolicies {
   readonly why: string | undefined;
 }
 
+export interface PolicyOptions {
+  /** Omits the rule that keeps the members' other ports open. */
+  readonly gossipOnly: boolean;
+}
+
 const PORT_MAX = 65_535;
 
-export function policiesFor(rings: readonly RingSurvey[], gateway: GatewayFile): readonly RingPolicies[] {
+export function policiesFor(
+  rings: readonly RingSurvey[],
+  gateway: GatewayFile,
+  options: PolicyOptions,
+): readonly RingPolicies[] {
   return rings.map((ring) => {
     const { cluster, members } = ring;
     const keys = selectorKeysOf(ring, rings, gateway);
@@ -38,7 +47,7 @@ export function policiesFor(rings: readonly RingSurvey[], gateway: GatewayFile):
     const ports = [...new Set(members.map(({ port }) => port))].sort((a, b) => a - b);
     return {
       cluster,
-      policies: namespaces.map((namespace) => policy(namespace, namespaces, labels, ports)),
+      policies: namespaces.map((namespace) => policy(namespace, namespaces, labels, ports, options)),
       why: undefined,
     };
   });
@@ -96,9 +105,20 @@ function policy(
   all: readonly string[],
   matchLabels: Readonly<Record<string, string>>,
   ports: readonly number[],
+  { gossipOnly }: PolicyOptions,
 ): object {
   const both = (port: number, endPort = port) =>
     ['TCP', 'UDP'].map((protocol) => ({ protocol, port, ...(endPort === port ? {} : { endPort }) }));
+  const gossipRule = {
+    from: all.map((name) => ({
+      namespaceSelector: { matchLabels: { 'kubernetes.io/metadata.name': name } },
+      podSelector: { matchLabels },
+    })),
+    ports: ports.flatMap((port) => both(port)),
+  };
+  // Once a policy selects a pod, all traffic that no policy allows is denied. This rule keeps the other ports open.
+  // Policies are additive, so it also opens the ports that a default-deny policy had closed.
+  const otherPortsRule = { ports: otherPortRanges(ports).flatMap(([first, last]) => both(first, last)) };
   return {
     apiVersion: 'networking.k8s.io/v1',
     kind: 'NetworkPolicy',
@@ -114,18 +134,7 @@ function policy(
     spec: {
       podSelector: { matchLabels },
       policyTypes: ['Ingress'],
-      ingress: [
-        {
-          from: all.map((name) => ({
-            namespaceSelector: { matchLabels: { 'kubernetes.io/metadata.name': name } },
-            podSelector: { matchLabels },
-          })),
-          ports: ports.flatMap((port) => both(port)),
-        },
-        // Once a policy selects a pod, all traffic that no policy allows is denied. This rule keeps the other ports
-        // open.
-        { ports: otherPortRanges(ports).flatMap(([first, last]) => both(first, last)) },
-      ],
+      ingress: gossipOnly ? [gossipRule] : [gossipRule, otherPortsRule],
     },
   };
 }

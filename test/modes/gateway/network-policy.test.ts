@@ -10,7 +10,7 @@ function policies(pods: readonly object[], settings = '') {
   const { gateway } = parseConfig(`gateway: { ${settings} }`, 'g.yaml', {});
   if (gateway === undefined) throw new TypeError('the file has no gateway');
   const known = pods.map((pod) => ({ pod: podOf(pod), namespaceAnnotations: {} }));
-  return policiesFor(surveyPods(known, gateway).rings, gateway);
+  return policiesFor(surveyPods(known, gateway).rings, gateway, { gossipOnly: false });
 }
 
 t.test('a ring gossips with itself alone, and every other port stays open', async (t) => {

@@ -3,6 +3,7 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
+import { parse } from 'yaml';
 import { containing, matches } from '../../../matches.ts';
 import {
   alertmanagerPod,
@@ -38,7 +39,7 @@ async function serve(t: Test, pods: readonly object[], settings = '', status = 2
   return {
     asked,
     look: (...flags: string[]) => ringfence(['gateway', '--dry-run', '-c', file, ...flags]),
-    policies: () => ringfence(['network-policy', '-c', file]),
+    policies: (...flags: string[]) => ringfence(['network-policy', '-c', file, ...flags]),
   };
 }
 
@@ -205,14 +206,36 @@ t.test('files with gateway and with fences are for different commands', async (t
   });
 });
 
-t.test('network policies, as kubectl takes them', async (t) => {
-  const { policies } = await serve(t, PODS);
+t.test('network policies warn that they open the other ports', async (t) => {
+  const { policies } = await serve(t, [...PODS, tempoPod({ namespace: 'staging' })]);
   const { code, stdout, stderr } = await policies();
   t.equal(code, 0);
-  t.equal(stderr, 'no policy: tempo.traces has members with hostNetwork, which a NetworkPolicy cannot select\n');
-  matches(
-    t,
-    stdout,
-    /^---\napiVersion: networking\.k8s\.io\/v1\nkind: NetworkPolicy\n[\s\S]*podSelector:\n {4}matchLabels:\n {6}alertmanager: main\n/,
-  );
+  matches(t, stderr, /^no policy: tempo\.traces has members with hostNetwork, which a NetworkPolicy cannot select\n/);
+  matches(t, stderr, /\nwarning: .* from anywhere[\s\S]*use --gossip-only/);
+  const documents = stdout.split('---\n').slice(1);
+  t.equal(documents.length, 2);
+  for (const document of documents) {
+    matches(t, document, /^# warning: .* from anywhere[\s\S]*use --gossip-only/);
+    matches(t, parse(document), { apiVersion: 'networking.k8s.io/v1', kind: 'NetworkPolicy' });
+    t.equal(parse(document).spec.ingress.filter(({ from }) => from === undefined).length, 1);
+  }
+  t.equal(parse(documents[0]).spec.podSelector.matchLabels.alertmanager, 'main');
+});
+
+t.test('with --gossip-only, a network policy allows only gossip between the members', async (t) => {
+  const { policies } = await serve(t, [tempoPod({ namespace: 'traces' })]);
+  const { code, stdout, stderr } = await policies('--gossip-only');
+  t.equal(code, 0);
+  matches(t, stderr, /^warning: this policy allows only gossip/);
+  matches(t, stdout, /^---\n# warning: this policy allows only gossip/);
+  const { podSelector, ingress } = parse(stdout).spec;
+  t.strictSame(ingress, [
+    {
+      from: [{ namespaceSelector: { matchLabels: { 'kubernetes.io/metadata.name': 'traces' } }, podSelector }],
+      ports: [
+        { protocol: 'TCP', port: 7_946 },
+        { protocol: 'UDP', port: 7_946 },
+      ],
+    },
+  ]);
 });
