@@ -89,14 +89,19 @@ export const NO_FLEET_STEP: FleetStep = { kind: 'ended', stage: 'observe', seque
 
 /**
  * Returns the latest `--fleet` command (`last`) if it is newer than the command in the previous status (`before`).
- * Returns undefined if it is not newer, or if either command is missing.
+ *
+ * If that status has no command, `last` is either the ring's first command, or an old one that was omitted (see
+ * NO_FLEET_STEP). It then counts as new only if it raises the stage and cannot cancel a manual step down. Such a command
+ * has no effect unless a fence is still raised to its stage.
  */
 export function newCommandSince(
-  before: FleetStepFields | undefined,
+  before: Pick<RingStatus, keyof FleetStepFields | 'heldAt'> | undefined,
   last: FleetStep | undefined,
 ): FleetStep | undefined {
+  if (before === undefined || last === undefined) return undefined;
   const known = latestFleetStepOf([before]);
-  return known !== undefined && last !== undefined && last.atMs > known.atMs ? last : undefined;
+  const isNew = known === undefined ? last.kind === 'up' && before.heldAt === undefined : last.atMs > known.atMs;
+  return isNew ? last : undefined;
 }
 
 /**

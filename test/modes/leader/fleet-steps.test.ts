@@ -8,6 +8,7 @@ import {
   applyFleetStep,
   type FleetStepFields,
   latestFleetStepOf,
+  newCommandSince,
   queryPeersForFleetStep,
   reportedStep,
   reportSteps,
@@ -160,4 +161,13 @@ t.test('a command that a lower one has overtaken is refused, and its repetition 
   t.equal(await outcomeOf({}), 'accept');
   await gateway.take(DOWN);
   t.equal(await outcomeOf({ sequence: 0, atMs: 0 }), 'accept', 'an earlier release sends no counter');
+});
+
+t.test('a command is new if it is later than the last status, or is the first and only raises the stage', async (t) => {
+  t.equal(newCommandSince({ manualStep: DOWN }, UP), UP);
+  t.equal(newCommandSince({ manualStep: UP }, UP), undefined);
+  t.equal(newCommandSince({}, UP), UP);
+  t.equal(newCommandSince({ heldAt: 'observe' }, UP), undefined, 'an omitted command must not cancel a step down');
+  t.equal(newCommandSince({}, DOWN), undefined);
+  t.equal(newCommandSince(undefined, UP), undefined);
 });
