@@ -48,6 +48,12 @@ const SCENES: Readonly<Record<string, string>> = {
   'suspicions during a cut-off on another node are not blamed on the network': `
     stage logs accept spec;
     lose-api then lose-api then lose-api, command logs enforce gateway 2 forced`,
+  'a member whose outgoing connections are blocked does not blame the kernel fallback of an idle pod': `
+    block traces 0 out tcp, lose-image 2`,
+  "a ring's first fleet command raises a new pod, although a gateway has not reported that it took the command": `
+    stage traces observe namespace;
+    lower traces label gateway then command traces label fleet 1 forced then lose-gateway 2 frozen,
+    recycle traces 0 quiet`,
   'a slow moment raises no finding': `
     stall logs 1 app, stall agents 0 network`,
 };

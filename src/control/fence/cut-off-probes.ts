@@ -12,6 +12,7 @@ import { addressText } from '../../core/gossip/gossip.ts';
 import { lacksListing } from '../../core/policy/admission.ts';
 import { isBelow, type Stage } from '../../core/policy/stage.ts';
 import { NODE_STATE, type PushPullNode } from '../../core/protocol/messages.ts';
+import { isForeignMember } from '../adoption/readiness/ownership.ts';
 import { wouldCutOff } from '../adoption/readiness/readiness.ts';
 import { CUT_OFF_MS } from '../identity/cut-off.ts';
 import { type AddressFacts, type ExaminationResult, type Reply, shouldHaveFence } from '../identity/cut-off-cause.ts';
@@ -25,6 +26,8 @@ import type { FenceParts } from './parts.ts';
 
 /** The timeout for a ping. */
 const REPLY_MS = 2_000;
+/** How many alive members are pinged to check that this pod can open gossip connections at all. */
+const CONTROL_MEMBERS_MAX = 2;
 
 export async function examine(
   fence: FenceParts,
@@ -58,8 +61,9 @@ export async function examine(
     const result = await pingAs(how, member, REPLY_MS);
     if (result.outcome === 'answered') return 'answers';
     if (result.outcome === 'unable') return 'absent';
-    if (how.clock.now() - startMs >= 0.9 * REPLY_MS) return 'hangs';
-    return result.because === 'absent' ? 'absent' : 'rebuffs';
+    const wasAccepted = result.because !== 'absent';
+    if (how.clock.now() - startMs < 0.9 * REPLY_MS) return wasAccepted ? 'rebuffs' : 'absent';
+    return wasAccepted || !(await isEgressBlocked(adoption, how)) ? 'hangs' : 'absent';
   };
   const reply = await replyTo(wireConnection(fence, adoption, transport));
   // If one of our fences runs at the address, further probes are normally unnecessary. The exception is a pod that
@@ -93,6 +97,18 @@ export async function examine(
   const writer = senderRowOf(table.rows, member.port, (at) => at === address)?.Name;
   const endsAt = wire === sends && appLabel === undefined ? 'accept' : 'observe';
   return { ...ofFence, reply, unfencedTable: { writer, hasUnknownMembers: table.rows.some(isUnknownMember), endsAt } };
+}
+
+/**
+ * Whether this pod cannot connect even to members that are alive, for example because of a NetworkPolicy. A connection
+ * that times out then says nothing about its destination.
+ */
+async function isEgressBlocked(adoption: FenceAdoption, how: PushPullOptions): Promise<boolean> {
+  const alive = adoption.evidence.evidence().filter((row) => row.state === 'alive' && !isForeignMember(row));
+  const results = await Promise.all(
+    alive.slice(0, CONTROL_MEMBERS_MAX).map(({ address, port }) => pingAs(how, { address, port }, REPLY_MS)),
+  );
+  return results.length > 0 && results.every((result) => result.outcome === 'silent' && result.because === 'absent');
 }
 
 /**
