@@ -43,7 +43,7 @@ export class ApiClient implements WritableApi {
   async get(path: string, query: Query, take: (object: unknown) => void): Promise<unknown> {
     const server = await this.#reachServer();
     const { resource, namespace, name } = parsePath(path);
-    if (name !== '') throw new Error(`only lists can be read, not ${path}`);
+    if (name !== '') return this.#respond(path, server.get({ resource, namespace, name }) ?? 404, false);
     const objects = server.list(resource).filter((object) => isWanted(object, namespace, query));
     const metadata = { resourceVersion: `${server.version}` };
     await this.#process.sleep(LATENCY_MS);
@@ -58,7 +58,8 @@ export class ApiClient implements WritableApi {
     const events = on(connection, 'event');
     const send = (event?: WatchEvent) => this.#process.after(LATENCY_MS, () => connection.emit('event', event));
     const unwatch = server.watch(Number(query['resourceVersion']), (change: Change) => {
-      if (change.resource === resource && isWanted(change.object, namespace, query)) send(change);
+      const event = change.resource === resource ? eventOf(change, namespace, query) : undefined;
+      if (event !== undefined) send(event);
     });
     const end = (): void => {
       unwatch();
@@ -78,9 +79,13 @@ export class ApiClient implements WritableApi {
   }
 
   async send(method: Parameters<WritableApi['send']>[0], path: string, body: unknown): Promise<unknown> {
-    const outcome = write(await this.#reachServer(), method, path, body);
+    return this.#respond(path, write(await this.#reachServer(), method, path, body), true);
+  }
+
+  /** A number is the HTTP status of a refusal. */
+  async #respond(path: string, outcome: ApiObject | undefined | number, isWrite: boolean): Promise<unknown> {
     await this.#process.sleep(LATENCY_MS);
-    if (typeof outcome === 'number') throw statusError(`${SERVER}${path}`, outcome, {}, undefined, true);
+    if (typeof outcome === 'number') throw statusError(`${SERVER}${path}`, outcome, {}, undefined, isWrite);
     return outcome;
   }
 
@@ -121,6 +126,20 @@ function parsePath(path: string): { resource: string; namespace: string | undefi
   const [, namespace, resource, name = ''] = PATH.exec(path) ?? [];
   if (resource === undefined) throw new Error(`the path ${path} is not supported`);
   return { resource, namespace, name: decodeURIComponent(name) };
+}
+
+/** An object that starts to match a watch's selector is ADDED. One that stops matching is DELETED, with its old labels. */
+function eventOf(
+  { type, object, previous }: Change,
+  namespace: string | undefined,
+  query: Query,
+): WatchEvent | undefined {
+  const wasWanted = previous !== undefined && isWanted(previous, namespace, query);
+  if (type !== 'DELETED' && isWanted(object, namespace, query))
+    return { type: wasWanted ? 'MODIFIED' : 'ADDED', object };
+  if (!wasWanted) return undefined;
+  const metadata = { ...previous.metadata, resourceVersion: object.metadata.resourceVersion };
+  return { type: 'DELETED', object: { ...previous, metadata } };
 }
 
 function isWanted(object: ApiObject, namespace: string | undefined, query: Query): boolean {

@@ -28,6 +28,8 @@ export interface Change {
   readonly type: 'ADDED' | 'MODIFIED' | 'DELETED';
   readonly resource: string;
   readonly object: ApiObject;
+  /** The object before this change. Undefined if it is new. */
+  readonly previous: ApiObject | undefined;
 }
 
 export class ApiServer {
@@ -83,8 +85,8 @@ export class ApiServer {
   #record(type: Change['type'], resource: string, written: ApiObject): ApiObject {
     const metadata = { ...written.metadata, resourceVersion: `${this.version + 1}` };
     const object: ApiObject = JSON.parse(JSON.stringify({ ...written, metadata }));
-    const change = { type, resource, object };
     const key = textOf({ resource, namespace: metadata.namespace, name: metadata.name });
+    const change = { type, resource, object, previous: this.#objects.get(key)?.object };
     if (type === 'DELETED') this.#objects.delete(key);
     else this.#objects.set(key, change);
     this.#history.push(change);
