@@ -434,8 +434,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: {{ if eq $labels.code "gossip_past_fence" }}The app advertises its own port, so its gossip bypasses the fence.{{ end }}{{ if eq $labels.code "port_not_fenced" }}Gossip uses an unfenced port, so rings can merge through it.{{ end }}'
-          description: Run `ringfence status` for the details. {{ if eq $labels.code "gossip_past_fence" }}Configure the app to advertise the fence's port, or use transparent mode.{{ end }}{{ if eq $labels.code "port_not_fenced" }}Use the fenced port, or add the other port to `transparent.peerPorts`. If a service mesh intercepts the port, exclude it from the mesh.{{ end }}
+          summary: 'Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: {{ if eq $labels.code "gossip_past_fence" }}Gossip bypasses the fence, because the app advertises its own port (listen mode), or runs as a user whose connections are not intercepted (transparent mode).{{ end }}{{ if eq $labels.code "port_not_fenced" }}Gossip uses an unfenced port, so rings can merge through it.{{ end }}'
+          description: Run `ringfence status` for the details. {{ if eq $labels.code "gossip_past_fence" }}In listen mode, configure the app to advertise the fence's port. On a host, set `transparent.host.user` to the app's user. Never run the app with the fence's uid.{{ end }}{{ if eq $labels.code "port_not_fenced" }}Use the fenced port, or add the other port to `transparent.peerPorts`. If a service mesh intercepts the port, exclude it from the mesh.{{ end }}
           runbook_url: docs/oncall/findings.md#ringfenceportnotfenced
       - alert: RingfenceMemberUnreachable
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"member_unreachable"})

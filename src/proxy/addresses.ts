@@ -1,6 +1,6 @@
 /** Converts IP addresses to and from the format of Node.js sockets, and tracks which addresses are local. */
 import { existsSync, readFileSync } from 'node:fs';
-import { isIPv6 } from 'node:net';
+import { isIP, isIPv6 } from 'node:net';
 import { networkInterfaces } from 'node:os';
 import type { Endpoint } from './contract.ts';
 
@@ -38,6 +38,11 @@ export function numericLookup(
 /** Whether `address` is a wildcard: a socket bound to it receives traffic for every local address. */
 export function isWildcard(address: string): boolean {
   return address === '0.0.0.0' || address === '::';
+}
+
+export function isLoopback(address: string): boolean {
+  const bare = address.replace(/^::ffff:/i, '');
+  return isIP(bare) !== 0 && (bare === '::1' || bare.startsWith('127.'));
 }
 
 /** How long the list of interfaces is cached. A pod's addresses hardly ever change. */

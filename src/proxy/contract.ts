@@ -352,6 +352,11 @@ export interface DataPath {
   /** Like `isPortClosed`, but checks again now. Undefined if that cannot be done synchronously. */
   isPortClosedNow?(): boolean | undefined;
   /**
+   * If the app runs as a user whose outbound gossip the nftables rules do not intercept, returns a message with that
+   * user and the fix.
+   */
+  whyBypassed?(): string | undefined;
+  /**
    * Returns how many packets the kernel dropped because no fence received them. Undefined if this path has no such
    * counters, or the process may not read them.
    */

@@ -15,7 +15,7 @@ import { summarizeConfig } from '../../inputs/config/summary.ts';
 export async function checkConfig(file: string): Promise<number> {
   const config = readConfigFile(file);
   for (const { level, text } of config.notes) process.stderr.write(`${text}${level === 'warn' ? ' (warning)' : ''}\n`);
-  const unusable = (await Promise.all(config.fences.map(fileWarnings))).flat();
+  const unusable = (await Promise.all(config.fences.map(startWarnings))).flat();
   for (const problem of unusable) process.stderr.write(`${file}: ${problem} (warning)\n`);
   const warnings = config.notes.filter(({ level }) => level === 'warn').length + unusable.length;
   process.stdout.write(`${file}: ${summarizeConfig(config, warnings).join('\n')}\n`);
@@ -23,12 +23,21 @@ export async function checkConfig(file: string): Promise<number> {
 }
 
 /**
- * Finds keys and certificates that `run` could not use. These are only warnings, because a file is often checked on one
- * machine and run on another.
+ * Finds keys, certificates and users that `run` could not use. These are only warnings, because a file is often checked
+ * on one machine and run on another.
  */
-async function fileWarnings(fence: FenceConfig): Promise<string[]> {
-  const errors = await findUnusableFiles(fence);
+async function startWarnings(fence: FenceConfig): Promise<string[]> {
+  const errors = [...(await findUnusableFiles(fence)), ...(await findUnknownUser(fence))];
   return errors.map(({ message }) => `the fence ${fence.name} would not start on this machine: ${message}`);
+}
+
+async function findUnknownUser({ mode }: FenceConfig): Promise<Error[]> {
+  if (mode.kind !== 'transparent' || mode.host === undefined) return [];
+  const { uidOfUser } = await import('../../proxy/transparent/kernel/users.ts');
+  return uidOfUser(mode.host.user).then(
+    () => [],
+    (error: Error) => [error],
+  );
 }
 
 /** For commands that need `fences`. Throws a CliError if `file` configures a gateway. */

@@ -75,8 +75,8 @@ async function remove(config: Config): Promise<InterceptResult> {
   const fences = transparentFences(config);
   const onHost = fences.find(({ mode }) => mode.host !== undefined)?.mode;
   if (onHost !== undefined) {
-    const { listenerUids } = await import('../../proxy/transparent/transparent.ts');
-    if ((await listenerUids(OWN_NETWORK, onHost.proxyPort)).includes(onHost.uid)) {
+    const { findListeners } = await import('../../proxy/transparent/socket-tables.ts');
+    if ((await findListeners(OWN_NETWORK, onHost.proxyPort)).some(({ uid }) => uid === onHost.uid)) {
       throw new StartError('fence_runs', 'the fence is running, and would reinstall its rules: stop it first');
     }
   }

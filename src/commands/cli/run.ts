@@ -129,8 +129,8 @@ async function open(start: Omit<ConfigWatchOptions, 'apply'>, rings: Rings<Fence
  */
 async function isRunningOnHost({ mode }: FenceConfig): Promise<boolean> {
   if (mode.kind !== 'transparent' || mode.host === undefined) return false;
-  const { listenerUids } = await import('../../proxy/transparent/transparent.ts');
-  return (await listenerUids(OWN_NETWORK, mode.port)).length > 0;
+  const { findListeners } = await import('../../proxy/transparent/socket-tables.ts');
+  return (await findListeners(OWN_NETWORK, mode.port)).length > 0;
 }
 
 /** Returns advice to append to the error message when an address cannot be bound. */

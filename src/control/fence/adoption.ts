@@ -148,6 +148,7 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
     sealedWithoutKeys: () => appSeals(context) === true && context.payload.keyring() === undefined,
     hasWrongKeys: fence.inspection.keysMismatch,
     oversizeState: () => largeStateOf(1, gossip, fence.incoming, clock.now()),
+    whyBypassed: () => fence.path.whyBypassed?.(),
     tlsWithoutCertificates: () => fence.config.tls === undefined && hasOutboundTls(fence.counterBuffers()),
   });
   const machine = createMachine(fence, evidence, probes, () => unusedPort.isUnused());

@@ -120,6 +120,7 @@ export interface EvidenceParts {
   hasWrongKeys?(): Situation['hasWrongKeys'];
   tlsWithoutCertificates?(): boolean;
   oversizeState?(): Situation['oversizeState'];
+  whyBypassed?(): Situation['whyBypassed'];
   marks?(): Situation['marks'];
   followedStages?(): Situation['followedStages'];
 }
@@ -462,6 +463,7 @@ function takeSnapshot(
     hasWrongKeys: parts.hasWrongKeys?.(),
     tlsWithoutCertificates: parts.tlsWithoutCertificates,
     oversizeState: parts.oversizeState?.(),
+    whyBypassed: parts.whyBypassed?.(),
     marks: parts.marks?.(),
     listing: listingOf(dns.sources()),
     // If every member has a fence, the ring may advance to `enforce` after a shorter monitoring period

@@ -319,9 +319,12 @@ export function createFleet(options: FleetOptions): Fleet {
       const { answer, atMs } = answered;
       if (answer.outcome !== 'fences') return { atMs, ...answer };
       const found = fenceOf(answer.fences, ring(), name);
-      if ('problem' in found) return { outcome: 'unknown', ...found, atMs };
+      // A bypassed fence may never learn its member's name, so any fence of the ring at this address counts.
+      const isBypassed = fencesOfRing(answer, ring()).some((fence) => fence.isBypassed);
+      const common = { atMs, ...(isBypassed && { isBypassed }) };
+      if ('problem' in found) return { outcome: 'unknown', ...found, ...common };
       const { stage, starting } = found.fence;
-      return { outcome: 'fence', stage, starting, atMs, ...(isOutdated(answered, stage) && { isOutdated: true }) };
+      return { outcome: 'fence', stage, starting, ...common, ...(isOutdated(answered, stage) && { isOutdated: true }) };
     },
     asked: (address) => answers.has(address),
     queryStages(addresses, onAnswer) {
@@ -440,6 +443,8 @@ export interface AnsweredFence {
   readonly isAppAlone?: boolean | undefined;
   /** Whether the fence's app has never opened the gossip port (fence/unused-port.ts). */
   readonly isUnused?: boolean | undefined;
+  /** Whether the app's outbound gossip bypasses the fence (transparent/app-listeners.ts). */
+  readonly isBypassed?: boolean | undefined;
   /**
    * Lists the members that the responding fence is cutting off, and why it rejects their traffic. If an entry has
    * `isApp` set, it refers to the responding fence's own app. Otherwise it refers to the member at `address`.
@@ -493,6 +498,7 @@ function readFence(value: unknown): AnsweredFence | undefined {
     starting,
     isAppAlone,
     isUnused,
+    isBypassed,
     refusals,
   } = fieldsOf(value);
   const stage = STAGES.find((known) => known === named);
@@ -514,6 +520,7 @@ function readFence(value: unknown): AnsweredFence | undefined {
     starting,
     ...(isAppAlone === true && { isAppAlone }),
     ...(isUnused === true && { isUnused }),
+    ...(isBypassed === true && { isBypassed }),
     ...(Array.isArray(refusals) && { refusals: refusals.slice(0, REFUSALS_MAX).flatMap(readRefusal) }),
   };
 }

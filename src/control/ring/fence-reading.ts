@@ -61,6 +61,8 @@ export interface FenceReading {
   readonly hasWrongAppKey: boolean;
   /** Set if the fence's app advertises a port that bypasses the fence. */
   readonly bypass: Bypass | undefined;
+  /** Set if the fence's app runs as a user whose outbound gossip bypasses the fence. */
+  readonly wrongUser: string | undefined;
   /** Whether the fence has seen a full member table recently. */
   readonly knowsMembers: boolean;
   /**
@@ -119,6 +121,7 @@ export function readFence(fence: FenceState, nowMs: number): FenceReading {
     hasWrongKeys: fence.inspection.keysMismatch() === true,
     hasWrongAppKey: hasWrongAppKey(fence),
     bypass: bypassOf(fence),
+    wrongUser: fence.path.whyBypassed?.(),
     knowsMembers: knowsMembers(situation),
     whyUnreadable:
       whyUnreadable(situation) ??

@@ -5,8 +5,8 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { listenersOn } from '../../proxy/transparent/listeners.ts';
 import { openPodNetwork, type PodNetwork } from '../../proxy/transparent/pod-network.ts';
+import { listenersIn, TABLES } from '../../proxy/transparent/socket-tables.ts';
 import { inNamespace, type Syscalls } from '../../proxy/transparent/syscalls.ts';
-import { listenersIn, TABLES } from '../../proxy/transparent/transparent.ts';
 
 /**
  * `file` is the path of the pod's network namespace. Returns undefined if the namespace cannot be entered, for example

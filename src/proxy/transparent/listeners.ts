@@ -7,8 +7,9 @@
  *   inet_diag_req_v2    family u8 · protocol u8 · extensions u8 · pad u8 · states u32 · inet_diag_sockid
  *   inet_diag_msg       family u8 · state u8 · timer u8 · retransmits u8 · inet_diag_sockid ·
  *                       expires, rqueue, wqueue, uid, inode u32
- *   inet_diag_sockid    source port u16, destination port u16 (network order) · 44 bytes
+ *   inet_diag_sockid    source port u16, destination port u16 (network order) · source address, 16 bytes · 28 bytes
  */
+import { formatAddress } from '../../core/protocol/address.ts';
 import { AF_INET, AF_INET6, type Syscalls } from './syscalls.ts';
 
 const NETLINK_SOCK_DIAG = 4;
@@ -22,13 +23,20 @@ const REQUEST_BYTES = HEADER_BYTES + 56;
 const IPPROTO_TCP = 6;
 const LISTENING = 1 << 10;
 /** Offsets from the start of a message. */
+const PORT_AT = HEADER_BYTES + 4;
+const ADDRESS_AT = HEADER_BYTES + 8;
 const QUEUED_AT = HEADER_BYTES + 56;
 const BACKLOG_AT = HEADER_BYTES + 60;
 const UID_AT = HEADER_BYTES + 64;
-/** A port has one or two listeners, and this buffer fits dozens. */
+/** The kernel splits a longer response into parts that fit this buffer. */
 const answer = Buffer.alloc(16 * 1024);
 
+/** In place of a port, selects the listeners on all ports. */
+export const ANY_PORT = 0;
+
 export interface Listener {
+  readonly address: string;
+  readonly port: number;
   readonly uid: number;
   /** Whether the accept queue is full, so that the kernel ignores new connections. */
   readonly isFull: boolean;
@@ -80,11 +88,23 @@ function readAnswer(calls: Syscalls, fd: number): readonly Listener[] | undefine
       const type = answer.readUInt16LE(at + 4);
       if (type === NLMSG_DONE) return listeners;
       if (type === NLMSG_ERROR || length < HEADER_BYTES) return undefined;
-      if (type === SOCK_DIAG_BY_FAMILY) {
-        const isFull = answer.readUInt32LE(at + QUEUED_AT) > answer.readUInt32LE(at + BACKLOG_AT);
-        listeners.push({ uid: answer.readUInt32LE(at + UID_AT), isFull });
-      }
+      if (type === SOCK_DIAG_BY_FAMILY) listeners.push(readListener(answer.subarray(at, at + length)));
       at += (length + 3) & ~3;
     }
   }
+}
+
+function readListener(message: Buffer): Listener {
+  const addressBytes = message.readUInt8(HEADER_BYTES) === AF_INET ? 4 : 16;
+  return {
+    address: addressOf(message.subarray(ADDRESS_AT, ADDRESS_AT + addressBytes)),
+    port: message.readUInt16BE(PORT_AT),
+    uid: message.readUInt32LE(UID_AT),
+    isFull: message.readUInt32LE(QUEUED_AT) > message.readUInt32LE(BACKLOG_AT),
+  };
+}
+
+/** Formats an address of 4 or 16 bytes in network order. */
+export function addressOf(bytes: Uint8Array): string {
+  return bytes.length === 4 ? bytes.join('.') : formatAddress(bytes);
 }

@@ -4,16 +4,15 @@
  * the traffic, except for connections that need Node.js sockets. Needs Linux and CAP_NET_RAW.
  */
 
-import { closeSync, openSync, readFile } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { promisify } from 'node:util';
 import { every, SYSTEM_CLOCK } from '../../base/process/clock.ts';
 import { sameBytes } from '../../core/protocol/label.ts';
 import { createRecentAbsences } from '../absences.ts';
 import { hasIpv6 } from '../addresses.ts';
 import { createAppHealth, noteSealOfMember, shareAppSeals } from '../app.ts';
 import { type Absence, type Cut, type DataPath, type FenceContext, type OpenCounts, StartError } from '../contract.ts';
-import { type Network, OWN_NETWORK } from '../network.ts';
+import { OWN_NETWORK } from '../network.ts';
+import { AppCheck } from './app-check.ts';
 import { watchForMissingHold } from './hold/missing-hold.ts';
 import { type BypassWatch, watchBypass } from './kernel/bypass.ts';
 import { testDelivery, watchDelivery } from './kernel/delivery.ts';
@@ -37,13 +36,6 @@ import {
   STATUS,
 } from './thread/messages.ts';
 
-/**
- * The interval between checks that the app is listening. Some checks are skipped while the app is up, because a check
- * can be expensive. When a check has to read /proc, the kernel walks all connections of the machine, which takes about
- * 4 ms.
- */
-const APP_CHECK_MS = 1_000;
-const APP_CHECKS_SKIPPED_WHILE_UP = 4;
 /**
  * How long `isPortClosedNow` caches the result that the app's port is closed. The cache keeps a flood from triggering a
  * check for each frame.
@@ -110,30 +102,11 @@ export function createTransparentPath(
       ? watchForMissingHold(hasHold, context.now, context.onFault)
       : undefined;
 
-  let isPortClosed = false;
+  const app = new AppCheck(context, options, health);
   /** When `isPortClosedNow` last found the port closed. */
   let closedMs = Number.NEGATIVE_INFINITY;
   /** The system calls in the app's network namespace, once the fence has started. */
   let appCalls: Syscalls | undefined;
-  let checking: Promise<string | undefined> | undefined;
-  /** Resolves to the reason why the app counts as down, or to undefined if it is up. */
-  const checkApp = (): Promise<string | undefined> => {
-    checking ??= listenerUids(network, port).then((uids) => {
-      const why = whyNoApp(uids, options);
-      checking = undefined;
-      isPortClosed = uids.length === 0;
-      if (why === undefined) health.connected();
-      else health.failed(`nothing listens on TCP port ${port}`);
-      return why;
-    });
-    return checking;
-  };
-  let skipped = 0;
-  const appTick = () => {
-    if (health.up() === true && ++skipped <= APP_CHECKS_SKIPPED_WHILE_UP) return;
-    skipped = 0;
-    void checkApp();
-  };
 
   const counts = (): OpenCounts => {
     const here = nodeStreams?.counts();
@@ -184,8 +157,7 @@ export function createTransparentPath(
         await close();
         throw error;
       }
-      stopAppChecks = every(SYSTEM_CLOCK, APP_CHECK_MS, appTick);
-      void checkApp();
+      stopAppChecks = app.start(SYSTEM_CLOCK);
       // The remaining checks do not run in a gateway. A gateway detects other programs on its pods' gossip ports
       // separately. It does not read the kernel's counters of dropped packets (kernel/bypass.ts), because each read
       // starts a child process.
@@ -213,7 +185,8 @@ export function createTransparentPath(
     },
     counts,
     appUp: () => health.up(),
-    isPortClosed: () => isPortClosed,
+    isPortClosed: () => app.isPortClosed(),
+    whyBypassed: () => app.whyBypassed(),
     isPortClosedNow() {
       if (fence === undefined || appCalls === undefined) return undefined;
       if (context.now() - closedMs < CLOSED_FRESH_MS) return true;
@@ -237,10 +210,11 @@ export function createTransparentPath(
         ([family, problem]) =>
           `the nftables or routing rules for IPv${family} are not in place: ${problem} (\`ringfence intercept\` installs them)`,
       );
-      const noApp = health.up() === true ? undefined : await checkApp();
+      await app.check();
       // The self-test sends a datagram through the nftables rules. A program that blocks gossip often drops that
       // datagram too. Do not report the failed self-test in that case, because reinstalling the rules would not help.
-      return { path: blockage === undefined ? why : [], app: [noApp, blockage].filter((one) => one !== undefined) };
+      if (blockage !== undefined) return { path: [], app: [...app.problems(), blockage] };
+      return { path: why, app: app.problems() };
     },
     async proveRules(gossipFamilies) {
       const own = await loadSyscalls();
@@ -268,8 +242,7 @@ export function createTransparentPath(
     counterBuffers: () => [memory.counterBuffer],
     async drain(graceMs) {
       const endMs = performance.now() + graceMs;
-      const isAppUp = async () => whyNoApp(await listenerUids(network, port), options) === undefined;
-      await waitWhile(async () => fence !== undefined && (await isAppUp()), endMs);
+      await waitWhile(async () => fence !== undefined && (await app.isFencedAppListening()), endMs);
       // The app writes its leave message to a socket and exits immediately. The fence may not have forwarded that
       // message yet, so wait for it.
       const isBusy = ({ waitingFrames, streamsOutbound }: OpenCounts) => waitingFrames + streamsOutbound > 0;
@@ -377,57 +350,4 @@ export function engineEvents(
       });
     },
   };
-}
-
-/**
- * Returns why the app counts as down, or undefined if it is listening. `uids` are the owners of the sockets that listen
- * on its port.
- */
-function whyNoApp(uids: readonly number[], { port, uid, appUid }: TransparentOptions): string | undefined {
-  const others = uids.filter((one) => one !== uid);
-  if (others.some((one) => one === (appUid ?? one))) return undefined;
-  if (others.length > 0) {
-    return `the program that listens on TCP port ${port} has uid ${others[0]}, but the nftables rules intercept the connections of uid ${appUid}: set transparent.host.user to that program's user`;
-  }
-  if (uids.length === 0) return `the app does not listen on TCP port ${port}`;
-  return `the program that listens on TCP port ${port} has the fence's own uid ${uid}, so the nftables rules do not intercept its traffic: run the app under another uid`;
-}
-
-export const TABLES = ['/proc/thread-self/net/tcp', '/proc/thread-self/net/tcp6'] as const;
-const LISTEN = '0A';
-
-/**
- * Returns the user ids of the programs that listen on `port` in the app's network namespace. It queries the kernel over
- * netlink, so the app never sees a probe. If that fails, it reads the socket tables in /proc, and treats an unreadable
- * table as empty.
- */
-export async function listenerUids(network: Network, port: number): Promise<readonly number[]> {
-  const own = await loadSyscalls();
-  const listeners = listenersOn(inNamespace(own, network.namespace), port);
-  if (listeners !== undefined) return listeners.map(({ uid }) => uid);
-  const tables = await Promise.all(TABLES.map((file) => readThere(network, file).catch(() => '')));
-  return tables.flatMap((table) => listenersIn(table, port));
-}
-
-/**
- * Reads a file in the app's namespace. It opens the file synchronously, because the threads of the Node.js pool stay in
- * the process's own namespace.
- */
-async function readThere(network: Network, file: string): Promise<string> {
-  const fd = network.inside(() => openSync(file, 'r'));
-  try {
-    return await promisify(readFile)(fd, 'utf8');
-  } finally {
-    closeSync(fd);
-  }
-}
-
-/** The user ids of the listeners on `port` in the text of one socket table. */
-export function listenersIn(table: string, port: number): number[] {
-  return table.split('\n').flatMap((line) => {
-    // sl local_address rem_address st tx:rx tr:when retrnsmt uid …
-    const [, local = '', , state, , , , uid] = line.trim().split(/\s+/);
-    const isOnPort = Number.parseInt(local.slice(local.lastIndexOf(':') + 1), 16) === port;
-    return state === LISTEN && isOnPort ? [Number(uid)] : [];
-  });
 }

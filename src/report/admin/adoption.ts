@@ -96,6 +96,7 @@ function briefOf(fence: FenceState) {
     starting: machine.starting(),
     ...(adoption.loneApp.isIsolated() && { isAppAlone: true }),
     ...(adoption.unusedPort.isUnused() && { isUnused: true }),
+    ...(fence.path.whyBypassed?.() !== undefined && { isBypassed: true }),
     ...(refusals.length > 0 && { refusals: refusals.slice(0, REFUSALS_MAX) }),
   };
 }

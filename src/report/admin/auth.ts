@@ -3,7 +3,7 @@
  * that token, or by coming from a loopback address.
  */
 import { createHash, createHmac, timingSafeEqual } from 'node:crypto';
-import { isIP } from 'node:net';
+import { isLoopback } from '../../proxy/addresses.ts';
 import { type AdminRequest, type AdminResponse, failure, json } from './http.ts';
 
 /**
@@ -76,11 +76,6 @@ export function denyWrite(request: AdminRequest, writeToken: WriteToken): AdminR
 function sameSecret(a: string, b: string): boolean {
   const hash = (text: string) => createHash('sha256').update(text).digest();
   return timingSafeEqual(hash(a), hash(b));
-}
-
-export function isLoopback(address: string): boolean {
-  const bare = address.replace(/^::ffff:/i, '');
-  return isIP(bare) !== 0 && (bare === '::1' || bare.startsWith('127.'));
 }
 
 function isLocalHost(host: string | undefined): boolean {

@@ -23,17 +23,16 @@ type AliveMembers = readonly ClassifiedMember[];
  * findings are reported only if no fault explains them.
  */
 export function gossipFindings(reading: RingReading): Finding[] {
-  const { cluster: ring, doubt, fences } = reading;
+  const { cluster: ring, doubt } = reading;
   const { isIdle, port, knowsGossipingFence } = reading.lowest;
   if (isIdle) return [found('idle', { ring, port, othersGossip: knowsGossipingFence })];
   const alive = reading.members.filter(isPresent);
-  const [bypass] = fences.flatMap(({ bypass }) => bypass ?? []);
   const cutOff = cutOffFacts(reading).map((facts) => found('cut_off', facts));
   const faults = ranked([
     merged(reading, alive) ?? foreignInstances(reading) ?? suspected(reading, alive),
     // If the pods may form several separate rings, do not report a split, because nobody should join those rings.
     doubt === undefined ? split(reading) : found('several_rings', { ring, why: doubt }),
-    bypass && found('gossip_past_fence', { ring, advertised: formatEndpoint(bypass.advertised), fence: bypass.fence }),
+    bypassed(reading),
     ...otherKeys(reading),
     // A cut-off member can cause the same symptoms as any health problem, so suppress the health findings while a
     // member is cut off.
@@ -116,6 +115,14 @@ function split(reading: RingReading): Finding | undefined {
   const here = halves.here.flatMap((one) => (namesApart.has(one.name) ? whoAt(reading, [one]) : escapeText(one.name)));
   const apart = whoAt(reading, halves.apart);
   return found('split', { ring: reading.cluster, id: reading.id, here: here.sort(), apart });
+}
+
+function bypassed({ cluster: ring, fences }: RingReading): Finding | undefined {
+  const [bypass] = fences.flatMap(({ bypass }) => bypass ?? []);
+  if (bypass !== undefined)
+    return found('gossip_past_fence', { ring, advertised: formatEndpoint(bypass.advertised), fence: bypass.fence });
+  const [wrongUser] = fences.flatMap(({ wrongUser }) => wrongUser ?? []);
+  return wrongUser === undefined ? undefined : found('gossip_past_fence', { ring, wrongUser });
 }
 
 /** Reports members that cannot decrypt each other's gossip. */

@@ -150,12 +150,17 @@ const ROWS = {
     level: 'problem',
     verdict: 'unsure',
     alert: alert('PortNotFenced', 'warning'),
-    summary: 'The app advertises its own port, so its gossip bypasses the fence.',
-    remedy: "Configure the app to advertise the fence's port, or use transparent mode.",
+    summary:
+      'Gossip bypasses the fence, because the app advertises its own port (listen mode), or runs as a user whose connections are not intercepted (transparent mode).',
+    remedy:
+      "In listen mode, configure the app to advertise the fence's port. On a host, set `transparent.host.user` to the app's user. Never run the app with the fence's uid.",
     hasOwnPlace: true,
-    say: ({ ring, advertised, fence }: InRing<{ advertised: string; fence: string }>) => ({
-      head: `Gossip in ${ring} bypasses the fence`,
-      text: `The app advertises ${advertised}. Configure it to advertise ${fence}, or use transparent mode (docs/install/hosts.md).`,
+    say: (facts: InRing<{ advertised: string; fence: string } | { wrongUser: string }>) => ({
+      head: `Gossip in ${facts.ring} bypasses the fence`,
+      text:
+        'wrongUser' in facts
+          ? asSentence(facts.wrongUser)
+          : `The app advertises ${facts.advertised}. Configure it to advertise ${facts.fence}, or use transparent mode (docs/install/hosts.md).`,
       short: 'Gossip bypasses the fence',
     }),
   },
@@ -676,8 +681,9 @@ const ROWS = {
   // Problems of a fence.
   not_ready: {
     level: 'problem',
-    summary: 'A fence cannot forward gossip, or cannot reach its app.',
-    remedy: 'Check that the app is running and the nftables rules are installed.',
+    summary: 'A fence cannot forward gossip, cannot reach its app, or is bypassed by its app.',
+    remedy:
+      "Check that the app is running and the nftables rules are installed. On a host, `transparent.host.user` must be the app's user.",
     isLoggedAtOnce: true,
     say: (why: string) => why,
   },

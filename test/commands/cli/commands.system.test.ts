@@ -90,6 +90,13 @@ t.test('check-config says what it found', async (t) => {
     code: 0,
     stderr: /a would not start on this machine: .*nowhere/,
   });
+  writeFileSync(file, 'fences: [{ name: a, cluster: b, transparent: { host: { user: no-such-user } } }]');
+  matches(t, await ringfence(['check-config', file]), {
+    code: 0,
+    stderr: /a would not start on this machine: .*has no user no-such-user \(warning\)/,
+  });
+  writeFileSync(file, 'fences: [{ name: a, cluster: b, transparent: { host: { user: root } } }]');
+  t.notOk((await ringfence(['check-config', file])).stderr.includes('has no user'));
   for (const [stage, said] of [
     ['stage: auto, ', 'auto'],
     ['', 'determined at startup'],

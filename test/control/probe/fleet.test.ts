@@ -670,3 +670,20 @@ t.test('a fence whose port is unused says so, and its stage is not one that othe
   matches(t, fleet.report('10.0.0.1', undefined), { unused: { stage: 'observe', starting: false } });
   t.strictSame(fleet.gossipingStages(), ['label']);
 });
+
+t.test("a bypassed fence is reported, even if it does not know its member's name", async (t) => {
+  const { clock, fleet, state } = stand();
+  const bypassed = (member: string | null) =>
+    readAdminAnswer(JSON.stringify({ fences: [fence(member, { isBypassed: true })] }));
+  state.targets = ['10.0.0.1', '10.0.0.2', '10.0.0.3'];
+  state.answers
+    .set('10.0.0.1', bypassed('a'))
+    .set('10.0.0.2', bypassed(null))
+    .set('10.0.0.3', fences(fence('c'), fence('c', { cluster: 'other', label: OTHER, isBypassed: true })));
+  fleet.start();
+  t.teardown(fleet.stop);
+  await clock.pass(INTERVAL_MS);
+  matches(t, fleet.report('10.0.0.1', 'a'), { outcome: 'fence', isBypassed: true });
+  matches(t, fleet.report('10.0.0.2', 'b'), { outcome: 'unknown', isBypassed: true });
+  t.notOk('isBypassed' in (fleet.report('10.0.0.3', 'c') ?? {}), "another ring's fence on the host does not count");
+});

@@ -1,10 +1,12 @@
 /** Sample facts for every finding. A finding with variants has one sample for each. */
+
 import { advertisedPortText } from '../../../src/core/gossip/advertised-port.ts';
 import { appLabelMismatch } from '../../../src/core/gossip/app-label.ts';
 import { mismatchText } from '../../../src/core/gossip/key-fit.ts';
 import { PART_RINGS_TEXT } from '../../../src/core/gossip/merge/texts.ts';
 import { otherPortsText } from '../../../src/core/gossip/other-ports.ts';
 import { whyText } from '../../../src/core/gossip/seals.ts';
+import { wrongUserText } from '../../../src/proxy/transparent/app-listeners.ts';
 import { type Finding, found } from '../../../src/report/findings/finding.ts';
 import { type FactsOf, FINDING_CODES, type FindingCode } from '../../../src/report/findings/table.ts';
 
@@ -28,7 +30,10 @@ const SAMPLES: { readonly [Code in FindingCode]: readonly FactsOf<Code>[] } = {
   split: [{ ring, id: ring, here: two, apart: ['ingester-3'] }],
   never_met: [{ ring, who: two }],
   node_silent: [{ ring, nodes: 1, silence: DETAIL }],
-  gossip_past_fence: [{ ring, advertised: '10.0.0.1:7947', fence: 'port 7946' }],
+  gossip_past_fence: [
+    { ring, advertised: '10.0.0.1:7947', fence: 'port 7946' },
+    { ring, wrongUser: wrongUserText(65_534, 'nobody', { port: 7946, uid: 7946, appUid: 1 }) },
+  ],
   member_unreachable: [{ ring, who: ['ingester-3'], from: two, since }],
   wrong_instance_address: [{ ring, who: one, keys }],
   duplicate_instance_id: [{ ring, id: 'ingester', key: 'ring', addresses: ['10.0.0.1', '10.0.0.2'], otherIds: one }],

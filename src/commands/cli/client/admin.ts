@@ -3,8 +3,8 @@
 import { CliError, EXIT, oneLine } from '../../../base/process/exit.ts';
 import { inLanes } from '../../../base/process/lanes.ts';
 import { formatEndpoint } from '../../../core/protocol/address.ts';
+import { isLoopback } from '../../../proxy/addresses.ts';
 import {
-  isLoopback,
   isWrongToken,
   NO_TOKEN_CONFIGURED,
   signBody,

@@ -77,6 +77,8 @@ export type FenceReport =
        * stage too, so `stage` is no longer shown as its current stage.
        */
       readonly isOutdated?: true;
+      /** Set if the fence reports that its app's outbound gossip bypasses it. */
+      readonly isBypassed?: true;
     }
   /** The connection was refused. */
   | { readonly outcome: 'none'; readonly atMs: number }
@@ -96,6 +98,7 @@ export type FenceReport =
       readonly advertises?: string;
       /** Set if the responding fence's app is not a member, because the app does not use that gossip port. */
       readonly unused?: UnusedFence;
+      readonly isBypassed?: true;
     };
 
 /** Returns the stage of a member's fence for use in reports. Undefined if it is unknown or outdated. */

@@ -91,6 +91,8 @@ export const OBJECTION_CODES = [
    * arrive.
    */
   'would_reject',
+  /** The outbound gossip of the local app or of the member bypasses its fence, because of the app's uid. */
+  'fence_bypassed',
 ] as const;
 export type ObjectionCode = (typeof OBJECTION_CODES)[number];
 
@@ -160,6 +162,7 @@ export function readiness(to: Stage, situation: Situation): Step {
   );
   const rows = up
     ? [
+        ...bypassObjections(ours, situation),
         ...ringObjections(steps, situation),
         ...trafficObjections(to, situation),
         ...joinObjections(situation),
@@ -202,6 +205,26 @@ function stepOfUnusedFence(to: Stage, ringStages: readonly Stage[]): Step {
       missingEvidence('members_unknown', `another fence of the ring is at ${far}, more than one stage from ${to}`),
     );
   return { to, readiness: verdictOf(against), against, againstTotal: against.length, notes: [] };
+}
+
+/**
+ * An app that bypasses its fence can join a foreign ring at any stage, and its unlabelled connections are rejected at
+ * `enforce`. With `auto`, each fence advances by itself, so the other members' fences must wait too.
+ */
+function bypassObjections(ours: readonly Evidence[], { whyBypassed }: Situation): Objection[] {
+  const text =
+    'its outbound gossip bypasses its fence, because the app runs as the wrong user: see the status of that fence';
+  const ofMembers = ours
+    .filter(({ fence }) => fence?.outcome !== 'none' && fence?.isBypassed)
+    .map((row) => objectionTo(row, 'fence_bypassed', true, text));
+  if (whyBypassed === undefined) return ofMembers;
+  return [
+    {
+      ...missingEvidence('fence_bypassed', `the app's outbound gossip bypasses the fence: ${whyBypassed}`),
+      cuts: true,
+    },
+    ...ofMembers,
+  ];
 }
 
 /**

@@ -38,6 +38,8 @@ export interface Situation {
   readonly joins?: readonly IndirectJoin[] | undefined;
   /** Set if the app's state exceeds a size limit of the shield (the exploit filter). */
   readonly oversizeState?: LargeState | undefined;
+  /** Set if the local app's outbound gossip bypasses the fence. Describes the cause and the fix. */
+  readonly whyBypassed?: string | undefined;
   readonly watchedSinceMs: number;
   readonly inspects: boolean;
   /** When a full member table was last seen. */

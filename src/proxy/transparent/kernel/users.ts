@@ -1,4 +1,5 @@
-/** Resolves `transparent.host.user` to a uid, because the kernel rules can only match uids. */
+/** Converts between a host's user names and uids, because the kernel rules can only match uids. */
+import { escapeText } from '../../../core/protocol/codec/text.ts';
 import { StartError } from '../../contract.ts';
 import { runTool } from './tools.ts';
 
@@ -9,4 +10,10 @@ export async function uidOfUser(user: string | number): Promise<number> {
   const result = await runTool('id', ['-u', '--', `${user}`], '');
   if (result.outcome === 'done') return Number(result.stdout);
   throw new StartError('unknown_user', `transparent.host.user: this host has no user ${user}`);
+}
+
+/** Returns the user's name, escaped, or undefined if the host has no name for `uid`. */
+export async function nameOfUser(uid: number): Promise<string | undefined> {
+  const result = await runTool('id', ['-un', '--', `${uid}`], '');
+  return result.outcome === 'done' ? escapeText(result.stdout.trim()) : undefined;
 }
