@@ -14,6 +14,7 @@ import { type Clock, wallAheadMs, within } from '../../base/process/clock.ts';
 import { NAME_MAX_CHARS } from '../../core/gossip/gossip.ts';
 import { type IndirectJoin, JOIN_MEMBERS_MAX, JOINS_MAX } from '../../core/gossip/indirect-joins.ts';
 import { canonicalAddress } from '../../core/policy/admission.ts';
+import { readPodRef } from '../../core/policy/allowances.ts';
 import type { LearnedLabel } from '../../core/policy/learned-label.ts';
 import { LABEL_MODES, STAGES, type Stage } from '../../core/policy/stage.ts';
 import { hexOf } from '../../core/protocol/codec/text.ts';
@@ -272,8 +273,8 @@ function whyNotWritten(error: unknown): string {
 
 /**
  * The file is JSON, and its times are in milliseconds since the epoch. Version 1 has no `ring` field. These fields are
- * optional: `manualStep`, `heldFrom`, `app`, `appPort`, `podUid` and `joins`. Older releases ignore the fields that
- * they do not know.
+ * optional: `manualStep`, `heldFrom`, `app`, `appPort`, `podUid`, `joins` and `pod`. Older releases ignore the fields
+ * that they do not know.
  *
  * If a fence has learned its app's cluster label, an older release that ignores `app` would cut that app off. To
  * prevent this, `stage` is stored as `observe`, and the real stage is stored in `app`. When a user has lowered the
@@ -284,7 +285,7 @@ function whyNotWritten(error: unknown): string {
  *     app: {label (hex), wire, takesAny, stage},
  *     ring: {transport, appPort, podUid,
  *       joins: [{address, direction, hasLabel, members: [{name, address}]}],
- *       addresses: [{address, atMs, ownMs, sharedMs, members: [{name, port}]}]}}}}
+ *       addresses: [{address, atMs, ownMs, sharedMs, members: [{name, port}], pod: {uid, namespace, name}}]}}}}
  */
 const VERSION = 2;
 
@@ -292,8 +293,8 @@ const VERSION = 2;
 export const STATE_FILE_MAX_BYTES = 4 * 1024 * 1024;
 
 /**
- * The bytes available for ring data, divided equally among all fences. This is enough for about 20,000 addresses. If
- * there are more, the most recent ones are kept.
+ * The bytes available for ring data, divided equally among all fences. This is enough for about 20,000 addresses, or
+ * 12,000 with their pods. If there are more, the most recent ones are kept.
  */
 const RINGS_MAX_BYTES = 3 * 1024 * 1024;
 
@@ -493,7 +494,9 @@ function readAddress(value: unknown): RememberedAddress | undefined {
   if (typeof address !== 'string' || canonicalAddress(address) !== address) return undefined;
   if (!isTime(atMs) || !isTime(ownMs) || !isTime(sharedMs)) return undefined;
   if (!Array.isArray(members) || members.length > MEMBERS_MAX || !members.every(isMember)) return undefined;
-  return { address, atMs, ownMs, sharedMs, members: members.map(({ name, port }) => ({ name, port })) };
+  const row = { address, atMs, ownMs, sharedMs, members: members.map(({ name, port }) => ({ name, port })) };
+  const pod = readPodRef(value['pod']);
+  return pod === undefined ? row : { ...row, pod };
 }
 
 function isTime(value: unknown): value is number {

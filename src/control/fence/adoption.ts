@@ -270,7 +270,8 @@ function marksReport(
   return { whenDown: mode.whenDown, unmarked: new Set(unmarked.filter((address) => !own.has(address))) };
 }
 
-function admissionOf({ config, ring, env: { clock }, inspection: { gossip }, context }: FenceParts): FenceAdmission {
+function admissionOf({ config, ring, env, inspection: { gossip }, context }: FenceParts): FenceAdmission {
+  const { clock, podRecords } = env;
   return new FenceAdmission({
     config,
     refreshMs: config.adoption.dnsRefreshMs,
@@ -280,6 +281,7 @@ function admissionOf({ config, ring, env: { clock }, inspection: { gossip }, con
     asksMembers: config.mode.kind === 'transparent' && gossip !== undefined,
     gossip,
     discovery: ring.discovery,
+    gateway: podRecords && { pods: podRecords, ring: config.cluster },
     clock,
     absolve(address) {
       const bytes = parseAddress(address);

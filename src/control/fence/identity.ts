@@ -7,6 +7,7 @@
  */
 
 import { lacksListing } from '../../core/policy/admission.ts';
+import type { Claim } from '../../core/policy/allowances.ts';
 import { type LabelMode, type Stage, wireLabelMode } from '../../core/policy/stage.ts';
 import { parseAddress } from '../../core/protocol/address.ts';
 import { lookupTimesFor } from '../../inputs/config/lookup-times.ts';
@@ -16,12 +17,12 @@ import { knowsMembers } from '../adoption/readiness/situation.ts';
 import type { RingMemory } from '../adoption/state-file.ts';
 import { createAddressOwners, createForeignMemberWatch } from '../identity/address-owners.ts';
 import { createAppMembers } from '../identity/app-members.ts';
+import { type FenceClaimOptions, findFenceClaim } from '../identity/fence-claims.ts';
 import { type MissingMembers, watchMissingMembers } from '../identity/missing-members.ts';
 import { createRememberedMembers, type RememberedMembers } from '../identity/remembered-members.ts';
-import { createLabelCheck, createTemporaryAdmission } from '../identity/temporary-admission.ts';
+import { type AddressChecks, createLabelCheck, createTemporaryAdmission } from '../identity/temporary-admission.ts';
 import { UnreachableMembers } from '../identity/unreachable-members.ts';
-import { fencesOfRing } from '../probe/fleet.ts';
-import { createIdentityProbe, type IdentityProbe } from '../probe/identity-probe.ts';
+import { createIdentityProbe } from '../probe/identity-probe.ts';
 import { detectTransport } from '../probe/ping.ts';
 import type { ProbeTarget } from '../probe/prober.ts';
 import type { FenceEvidence } from './evidence.ts';
@@ -67,7 +68,7 @@ export interface FenceIdentity {
 
 export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceIdentity {
   const { context } = fence;
-  const { clock, adminPort, pods, wasPodDeleted } = fence.env;
+  const { clock, adminPort, pods, podRecords } = fence.env;
   const { gossip } = fence.inspection;
   const { admission, evidence, probes, own, stage } = parts;
   const { ownLabelMs } = fence.proofs;
@@ -80,27 +81,6 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
   // Start no pings once the fence has stopped. A delayed probe may still run after the pod's network namespace has been
   // closed.
   const round = () => (isStopped ? undefined : probes.pinger.round(labelMode()));
-  const hasFenceOfRing = async (address: string) => {
-    if (adminPort === 0 || isStopped) return false;
-    // The API server lists a new pod only some seconds after the pod starts. In the meantime, the new pod's gateway can
-    // confirm that it runs one of this ring's fences at the address. That gateway must belong to the same Ringfence
-    // installation. The local fence then allows the address for at most a minute. If the pod is deleted before its
-    // address has been listed for a second, the next owner of the address is allowed for the rest of that minute.
-    const isUnlisted = lacksListing(context.admission(), address);
-    const roster = isUnlisted ? fence.ring.leader.fencesAt(address) : undefined;
-    // After a pod is deleted, its fence stays on the leader's list for some seconds. So trust the list only if no
-    // previous pod is known to have had this address. Otherwise, or if the list has none of this ring's fences at the
-    // address, the new pod's fence must respond on the admin port.
-    if (fencesOfRing(roster, fence.config).length > 0 && pods?.at(new Set([address])).length === 0) return true;
-    const fences = fencesOfRing(await probes.queryAdmin(address), fence.config);
-    return fences.some(({ installation, podUid }) => {
-      // The other gateway may not have seen yet that its pod was deleted.
-      if (podUid !== undefined && wasPodDeleted?.(podUid) === true) return false;
-      return !isUnlisted || installation === fence.config.installation;
-    });
-  };
-  const respondsWithOwnLabel = async (address: string) =>
-    !lacksListing(context.admission(), address) && checkLabel(address);
   const checkLabel = createLabelCheck({
     round: () => (labelMode() === 'own' && !fence.config.isLabelShared ? round() : undefined),
     port: own.port,
@@ -109,24 +89,37 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
   });
   const share = fence.ring.answers.paced;
   const times = lookupTimesFor(fence.config.adoption.strangerWaitMs);
-  const probeAnyMember = createIdentityProbe({
-    clock,
-    round,
-    secondaryChecks: [respondsWithOwnLabel, hasFenceOfRing],
-    share,
-    times,
-  });
+  const accepts = (claim: Claim): Promise<boolean> => admission.allowances.accepts(claim, times.nextCheckMs);
+  const fenceClaimOptions: FenceClaimOptions = {
+    config: () => fence.config,
+    lacksListing: (address) => lacksListing(context.admission(), address),
+    roster: (address) => fence.ring.leader.fencesAt(address),
+    query: async (address) => (isStopped ? undefined : probes.queryAdmin(address)),
+    accepts,
+    directory: pods,
+    now: () => clock.now(),
+  };
   // Do not ping a member that is a pod of another ring. Such a pod may have entered our gossip before the API server
   // listed it. It would respond to a ping for its name, and the fence would mistake it for one of our members.
-  const isOtherPod = ({ name = '', address, port }: ProbeTarget) =>
-    gossip?.isOtherPod({ name, address, port }, context.now());
-  const probeIdentity: IdentityProbe = (address, members, isPatient) =>
-    probeAnyMember(
-      address,
-      members.filter((member) => !isOtherPod(member)),
-      isPatient,
-    );
-  const known = composeKnownMembers(fence, parts, probeIdentity);
+  const mayBeOurs = ({ name = '', address, port }: ProbeTarget): boolean =>
+    !gossip?.isOtherPod({ name, address, port }, context.now());
+  const checks: AddressChecks = {
+    knowsPods: podRecords !== undefined,
+    createProbe(secondaryChecks) {
+      const probe = createIdentityProbe({ clock, round, secondaryChecks, share, times });
+      return (address, members, isPatient) => probe(address, members.filter(mayBeOurs), isPatient);
+    },
+    respondsWithOwnLabel: async (address) => !lacksListing(context.admission(), address) && checkLabel(address),
+    fenceClaim: async (address) =>
+      adminPort === 0 || isStopped ? undefined : findFenceClaim(address, fenceClaimOptions),
+    accepts,
+  };
+  const hasFenceOfRing = async (address: string): Promise<boolean> => {
+    const claim = await checks.fenceClaim(address);
+    return claim !== undefined && accepts(claim);
+  };
+  const probeIdentity = checks.createProbe([checks.respondsWithOwnLabel, hasFenceOfRing]);
+  const known = composeKnownMembers(fence, parts, checks);
   const owners = createAddressOwners({
     clock,
     at: (address) => (stage() === 'observe' ? [] : known.at(address)),
@@ -231,10 +224,10 @@ interface KnownMembers {
 function composeKnownMembers(
   fence: FenceParts,
   { before, admission, evidence, unusedPort, stage }: IdentityParts,
-  probeIdentity: IdentityProbe,
+  checks: AddressChecks,
 ): KnownMembers {
   const { context } = fence;
-  const { clock, stateFile, podUid, pods } = fence.env;
+  const { clock, stateFile, podUid } = fence.env;
   const { gossip } = fence.inspection;
   const { name, label, memory } = fence.config;
   const { windowMs } = memory;
@@ -249,6 +242,7 @@ function composeKnownMembers(
       return {
         evidence: evidence.evidence(),
         isShared: (address) => shared.has(address) || recall(address)?.ambiguous === true,
+        holderOf: (address) => admission.allowances.holderOf(address, clock.now()),
         ownMs: (address) => (recall(address)?.proven === true ? fence.proofs.ownLabelMs(address) : 0),
       };
     },
@@ -266,16 +260,11 @@ function composeKnownMembers(
     clock,
     windowMs,
     rememberedMembers,
+    allowances: admission.allowances,
+    checks,
     isAllowlisted: (address) => stage() === 'observe' || context.admission().admits(address),
-    isListedPod: (address) => admission.namedBy(address) === 'listing' && !admission.listedByDns().includes(address),
-    // Only addresses that are not on the allowlist are looked up. So a selected pod that has or had the address was
-    // deleted, has moved, or belongs to another ring.
-    hasLostAddress: (address) =>
-      admission.admitsOnlyPods() && pods?.at(new Set([address])).some(({ pod }) => pod.isSelected) === true,
     byListing: () => fence.config.sources.length > 0,
     answeredMs: () => admission.answeredMs(),
-    probeIdentity,
-    onChange: (temporary) => admission.learn({ temporary }),
   });
   const appMembers = createAppMembers({
     clock,
@@ -319,7 +308,6 @@ function composeKnownMembers(
     stop() {
       forgetShared();
       rememberedMembers.stop();
-      temporary.stop();
     },
   };
 }

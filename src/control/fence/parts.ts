@@ -10,6 +10,7 @@ import type { FenceConfig } from '../../inputs/config/resolve.ts';
 import type { FenceTls } from '../../inputs/config/secrets/certificates.ts';
 import type { LastGoodFiles } from '../../inputs/config/secrets/watched-files.ts';
 import type { Discovery } from '../../inputs/discovery/discovery.ts';
+import type { PodRecords } from '../../inputs/discovery/pod-records.ts';
 import type { Absence, DataPath, Fault, FenceContext, FenceRules, Rejection } from '../../proxy/contract.ts';
 import type { InspectionScheduler } from '../../proxy/inspection/scheduler.ts';
 import type { LabelProofs } from '../../proxy/label-proofs.ts';
@@ -74,8 +75,8 @@ export interface FenceEnv {
   readonly pods?: PodDirectory;
   /** Whether the gateway on the pod's node confirms that the pod has the address now. */
   readonly podHasAddress?: (pod: DirectoryPod, address: string) => Promise<boolean>;
-  /** Whether the member pod with this UID was deleted while the gateway was running. */
-  readonly wasPodDeleted?: (uid: string) => boolean;
+  /** At a gateway: the member pods by UID. */
+  readonly podRecords?: PodRecords;
   /** Whether the app was gossiping before the fence started. By default the app is assumed to be new. */
   readonly foundRunning?: boolean;
   /** At a gateway: the UID of the app's pod. */

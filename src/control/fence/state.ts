@@ -10,6 +10,7 @@ import { otherPortsText } from '../../core/gossip/other-ports.ts';
 import type { PeerRecord, PeerTable } from '../../core/gossip/peers.ts';
 import type { Seals } from '../../core/gossip/seals.ts';
 import type { GossipView } from '../../core/gossip/view.ts';
+import type { KnownPods } from '../../core/policy/allowances.ts';
 import type { AppModes, LearnedLabel } from '../../core/policy/learned-label.ts';
 import { unfencedServicesNote } from '../../core/policy/ring-services.ts';
 import { STAGE_INDEX, type Stage } from '../../core/policy/stage.ts';
@@ -46,6 +47,7 @@ export interface FenceState {
     readonly pods?: PodDirectory;
     readonly foundRunning?: boolean;
     readonly podUid?: string;
+    readonly podRecords?: KnownPods;
   };
   /** Which frames carry the label: the configured label modes, combined with those learned from the app. */
   readonly labelModes: AppModes;
@@ -176,6 +178,17 @@ export function natEndpointOf({ inspection: { gossip }, adoption }: FenceState):
   const listed = adoption.admission.expected();
   const isUsual = adoption.own.has(app.address) && (listed.length === 0 || listed.includes(app.address));
   return isUsual ? {} : { advertises: formatEndpoint(app) };
+}
+
+type PodFields = Readonly<Partial<Record<'podUid' | 'podNamespace' | 'podName', string>>>;
+
+/** Identifies the app's pod to other fences, which record it as the holder of an allowance. Empty outside a gateway. */
+export function podFieldsOf({ env: { podUid, podRecords } }: FenceState): PodFields {
+  if (podUid === undefined) return {};
+  const { namespace, name } = podRecords?.get(podUid) ?? {};
+  return namespace === undefined || name === undefined
+    ? { podUid }
+    : { podUid, podNamespace: namespace, podName: name };
 }
 
 type PortFacts = Pick<FenceState, 'config' | 'context' | 'inspection'>;

@@ -24,7 +24,7 @@ export interface RememberedMembersOptions {
   readonly windowMs: number;
   /** The content of the state file at startup. */
   readonly before: RingMemory;
-  currentFacts(): Pick<RememberSources, 'evidence' | 'isShared' | 'ownMs'>;
+  currentFacts(): Pick<RememberSources, 'evidence' | 'isShared' | 'ownMs' | 'holderOf'>;
   /**
    * Whether DNS has responded since startup. Until then, the fence allows every address in the state file. So during
    * that time, the fence does not refresh a stored address's timestamp merely because the address is allowed.

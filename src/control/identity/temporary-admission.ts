@@ -1,16 +1,17 @@
 /**
- * While DNS is unavailable or stale, this module temporarily allows some addresses that are not on the allowlist. An
- * address qualifies in two cases. Either a fence of our ring confirms the address, or the state file lists a member at
- * the address and that member responds to a ping. The ping carries the member's name, and members ignore pings with
- * another member's name. So the ping is safe even if the address was reassigned.
+ * Grants allowances to members that DNS or the API server does not list yet, or cannot list because it is down. An
+ * address qualifies if a fence of our ring runs there, if it responds with our cluster label, or if a member that the
+ * state file lists there responds to a ping. Members ignore pings with another member's name, so that ping is safe even
+ * if the address was reassigned.
  */
 
 import type { Clock } from '../../base/process/clock.ts';
 import { DNS_AGE_MS } from '../../core/policy/admission.ts';
+import type { Claim } from '../../core/policy/allowances.ts';
+import type { AllowanceTable } from '../../inputs/discovery/allowance-table.ts';
 import type { UnclearPeer } from '../../proxy/contract.ts';
-import type { RememberedAddress } from '../adoption/readiness/remembered.ts';
-import type { IdentityProbe } from '../probe/identity-probe.ts';
-import type { PingRound } from '../probe/prober.ts';
+import type { IdentityProbe, IdentityProbeOptions } from '../probe/identity-probe.ts';
+import type { PingRound, ProbeTarget } from '../probe/prober.ts';
 import { createSingleFlight } from '../probe/shared-answers.ts';
 import type { RememberedMembers } from './remembered-members.ts';
 
@@ -19,27 +20,15 @@ import type { RememberedMembers } from './remembered-members.ts';
  * not send the ping, or was too starved of CPU to receive the response. Another ping may succeed shortly afterwards.
  */
 const UNVERIFIED_TTL_MS = 5_000;
-/** How often expired entries are removed. */
-const EXPIRY_INTERVAL_MS = 1_000;
-/** The maximum number of temporarily allowed addresses. The oldest is dropped first. */
-const ALLOWED_MAX = 10_000;
 
-interface TemporaryAdmissionOptions {
+export interface TemporaryAdmissionOptions {
   readonly clock: Clock;
   readonly windowMs: number;
   readonly rememberedMembers: Pick<RememberedMembers, 'of' | 'confirm'>;
+  readonly allowances: Pick<AllowanceTable, 'grant' | 'holderOf'>;
+  readonly checks: AddressChecks;
   /** Whether the address is on the allowlist. True for every address if the fence's current stage rejects nothing. */
   isAllowlisted(address: string): boolean;
-  /**
-   * Whether the API server lists a pod of the ring at the address. If so, the temporary entry is removed, so that it
-   * cannot outlast the pod.
-   */
-  isListedPod(address: string): boolean;
-  /**
-   * Whether the API server has shown that the stored member no longer has the address. A force-deleted pod's app may
-   * still respond there, so a response to a ping does not prove otherwise.
-   */
-  hasLostAddress(address: string): boolean;
   /** Whether the allowlist depends on DNS or the API server. */
   byListing(): boolean;
   /**
@@ -47,102 +36,93 @@ interface TemporaryAdmissionOptions {
    * then.
    */
   answeredMs(): number | undefined;
-  readonly probeIdentity: IdentityProbe;
-  /** Called with all addresses that are temporarily allowed now. */
-  onChange(addresses: readonly string[]): void;
+}
+
+/** The ways to find out who has an address. No promise rejects. */
+export interface AddressChecks {
+  /** Whether the fence knows the ring's pods by UID, as it does in a gateway. */
+  readonly knowsPods: boolean;
+  createProbe(secondaryChecks: IdentityProbeOptions['secondaryChecks']): IdentityProbe;
+  respondsWithOwnLabel(address: string): Promise<boolean>;
+  fenceClaim(address: string): Promise<Claim | undefined>;
+  /** Whether the API server does not refute the claim. */
+  accepts(claim: Claim): Promise<boolean>;
 }
 
 interface TemporaryAdmission {
-  /**
-   * Checks `peer`, and resolves to true if the peer is temporarily allowed. Any resulting call of `onChange` happens
-   * before the promise resolves. Never rejects.
-   */
+  /** Checks `peer`, and resolves to true after granting it an allowance. Never rejects. */
   lookUp(peer: UnclearPeer): Promise<boolean>;
-  stop(): void;
 }
 
-interface TemporaryEntry {
-  readonly sinceMs: number;
-  readonly untilMs: number;
-  /**
-   * True if the state file has the address but no member name, so the fence allowed the address without pinging it. The
-   * address may have been reassigned, so it stays allowed only until DNS first responds.
-   */
-  readonly isUnnamed: boolean;
+/** An address from the state file. */
+interface StoredAddress {
+  readonly claim: Claim;
+  readonly members: readonly ProbeTarget[];
+  readonly atMs: number;
 }
 
 export function createTemporaryAdmission(options: TemporaryAdmissionOptions): TemporaryAdmission {
-  const { clock, windowMs, rememberedMembers } = options;
-  const allowed = new Map<string, TemporaryEntry>();
+  const { clock, windowMs, rememberedMembers, allowances, checks } = options;
   const share = createSingleFlight<boolean>();
-  let cancel: (() => void) | undefined;
 
-  /**
-   * Whether DNS is now up to date, so that an address that was temporarily allowed at `sinceMs` no longer needs that
-   * exception. DNS responses may come from a cache. So DNS_AGE_MS must have passed both since `sinceMs` and since the
-   * first DNS response.
-   */
-  const hasDns = (sinceMs: number): boolean => {
+  /** A force-deleted pod's app may still respond to a ping, so the stored members count only while their pod exists. */
+  const findStored = async (address: string): Promise<StoredAddress | undefined> => {
     const answeredMs = options.answeredMs();
-    return answeredMs !== undefined && clock.now() - Math.max(sinceMs, answeredMs) >= DNS_AGE_MS;
-  };
-  const hasAnswered = () => options.answeredMs() !== undefined;
-  const publish = () => options.onChange([...allowed.keys()]);
-  const removeExpired = () => {
-    cancel = undefined;
-    const before = allowed.size;
-    for (const [address, { sinceMs, untilMs, isUnnamed }] of allowed) {
-      const hasExpired = clock.now() >= untilMs || (isUnnamed ? hasAnswered() : hasDns(sinceMs));
-      if (hasExpired || options.isListedPod(address)) allowed.delete(address);
-    }
-    if (allowed.size < before) publish();
-    if (allowed.size > 0) cancel = clock.after(EXPIRY_INTERVAL_MS, removeExpired);
-  };
-  const admit = (address: string, forMs: number, isUnnamed = false) => {
-    const isNew = !allowed.delete(address);
-    allowed.set(address, { sinceMs: clock.now(), untilMs: clock.now() + forMs, isUnnamed });
-    const [oldest] = allowed.keys();
-    if (allowed.size > ALLOWED_MAX && oldest !== undefined) allowed.delete(oldest);
-    if (isNew) publish();
-    cancel ??= clock.after(EXPIRY_INTERVAL_MS, removeExpired);
+    const areSourcesCurrent = answeredMs !== undefined && clock.now() - answeredMs >= DNS_AGE_MS;
+    const row = areSourcesCurrent ? undefined : rememberedMembers.of(address);
+    if (row === undefined) return undefined;
+    const claim = { address, holder: row.pod ?? allowances.holderOf(address, row.atMs), asOfMs: 0 };
+    const members = row.members.map((member) => ({ ...member, address }));
+    return (await checks.accepts(claim)) ? { claim, members, atMs: row.atMs } : undefined;
   };
 
-  /**
-   * Pings each member that the state file lists at the address, using the member's name. Also queries the fence there.
-   */
-  const verify = async (address: string, members: RememberedAddress['members']): Promise<boolean> => {
-    const outcome = await options.probeIdentity(
-      address,
-      members.map((member) => ({ ...member, address })),
-    );
+  const verify = async (address: string, stored: StoredAddress | undefined): Promise<boolean> => {
+    const askedMs = clock.now();
+    let ofFence: Claim | undefined;
+    let accepted: Claim | undefined;
+    const accept = async (claim: Claim | undefined): Promise<boolean> => {
+      if (claim === undefined || !(await checks.accepts(claim))) return false;
+      accepted ??= claim;
+      return true;
+    };
+    const byFence = async (): Promise<boolean> => {
+      ofFence = await checks.fenceClaim(address);
+      return accept(ofFence);
+    };
+    // A cluster label names no pod, so attribute it to the fence's pod, or else to the last pod at the address.
+    const byLabel = async (): Promise<boolean> =>
+      (await checks.respondsWithOwnLabel(address)) &&
+      accept(ofFence ?? { address, holder: allowances.holderOf(address, 0), asOfMs: askedMs });
+    // The label is cheaper to check, but only the fence can name the holder.
+    const probe = checks.createProbe(checks.knowsPods ? [byFence, byLabel] : [byLabel, byFence]);
+    const outcome = await probe(address, stored?.members ?? []);
+    const claim = accepted ?? stored?.claim;
+    if (claim === undefined) return false;
     if (outcome === 'answered') {
       rememberedMembers.confirm(address);
       // The member's entry in the state file expires after memory.window. Allow the member for only half of that time,
       // so that the fence pings the member again before the entry expires.
-      admit(address, windowMs / 2);
-    } else if (members.length > 0 && (outcome === 'unable' || outcome === 'late')) admit(address, UNVERIFIED_TTL_MS);
-    else return false;
-    return true;
-  };
-  const inquire = async ({ address, reached }: UnclearPeer): Promise<boolean> => {
-    const isOutdated = hasDns(Number.NEGATIVE_INFINITY) || options.hasLostAddress(address);
-    const known = isOutdated ? undefined : rememberedMembers.of(address);
-    const members = known?.members ?? [];
-    if (known !== undefined && members.length === 0 && !hasAnswered()) {
-      admit(address, known.atMs + windowMs - clock.now(), true);
-      return true;
+      return allowances.grant(claim, 'probe', windowMs / 2);
     }
-    // A datagram's source address can be forged, so a single datagram must not make the fence connect to an address.
-    // Verify the address only if the peer is certainly real (`reached`), or if the state file lists members there.
-    return reached || members.length > 0 ? verify(address, members) : false;
+    return (outcome === 'unable' || outcome === 'late') && allowances.grant(claim, 'probe', UNVERIFIED_TTL_MS);
   };
+
+  const inquire = async ({ address, reached }: UnclearPeer): Promise<boolean> => {
+    const stored = await findStored(address);
+    if (stored !== undefined && stored.members.length > 0) return verify(address, stored);
+    if (stored !== undefined && allowances.grant(stored.claim, 'unnamed', stored.atMs + windowMs - clock.now()))
+      return true;
+    // A datagram's source address can be forged, so a single datagram must not make the fence connect to an address.
+    // Without stored members, verify the address only if the peer is certainly real (`reached`).
+    return reached && verify(address, undefined);
+  };
+
   return {
     async lookUp(peer) {
       const { address, reached } = peer;
       if (!options.byListing() || options.isAllowlisted(address)) return false;
       return share(`${address} ${reached}`, () => inquire(peer));
     },
-    stop: () => cancel?.(),
   };
 }
 

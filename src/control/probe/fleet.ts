@@ -10,6 +10,7 @@ import { type IncomingMessage, request } from 'node:http';
 import { isDeepStrictEqual } from 'node:util';
 import type { Clock } from '../../base/process/clock.ts';
 import { groupBy } from '../../base/process/group-by.ts';
+import { readPodRef } from '../../core/policy/allowances.ts';
 import { REJECT_REASONS, type RejectReason } from '../../core/policy/reason.ts';
 import { STAGES, type Stage } from '../../core/policy/stage.ts';
 import { formatAddress, parseAddress } from '../../core/protocol/address.ts';
@@ -429,6 +430,9 @@ export interface AnsweredFence {
   readonly installation?: string | undefined;
   /** The UID of the app's pod. Only a gateway of 0.2.0 or later reports it. */
   readonly podUid?: string | undefined;
+  /** The namespace and name of the app's pod. Only a gateway later than 0.2.0 reports them. */
+  readonly podNamespace?: string | undefined;
+  readonly podName?: string | undefined;
   /** The member name of the fence's app, or null while the name is unknown. */
   readonly member: string | null;
   /**
@@ -492,6 +496,8 @@ function readFence(value: unknown): AnsweredFence | undefined {
     isLabelConfirmed,
     installation,
     podUid,
+    podNamespace,
+    podName,
     member,
     advertises,
     stage: named,
@@ -506,6 +512,7 @@ function readFence(value: unknown): AnsweredFence | undefined {
   if (member !== null && (typeof member !== 'string' || member.length > MEMBER_MAX_CHARS)) return undefined;
   if (stage === undefined || typeof starting !== 'boolean') return undefined;
   const isNamed = typeof cluster === 'string' && cluster !== '' && cluster.length <= MEMBER_MAX_CHARS;
+  const pod = readPodRef({ uid: podUid, namespace: podNamespace, name: podName });
   const proposes = wantedLabel === null || isHexLabel(wantedLabel);
   return {
     ...(isNamed && { cluster }),
@@ -513,7 +520,8 @@ function readFence(value: unknown): AnsweredFence | undefined {
     ...(proposes && { wantedLabel }),
     ...(isLabelConfirmed === true && { isLabelConfirmed }),
     ...(typeof installation === 'string' && installation.length <= MEMBER_MAX_CHARS && { installation }),
-    ...(typeof podUid === 'string' && podUid.length <= MEMBER_MAX_CHARS && { podUid }),
+    ...(pod && { podUid: pod.uid }),
+    ...(pod?.name !== undefined && { podNamespace: pod.namespace, podName: pod.name }),
     member,
     ...(typeof advertises === 'string' && advertises.length <= MEMBER_MAX_CHARS && { advertises }),
     stage,

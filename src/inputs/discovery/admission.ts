@@ -1,6 +1,6 @@
 /**
  * Maintains one fence's allowlist while it runs. The allowlist combines the configured CIDRs, the sources (DNS names
- * and pods), and what gossip reveals about addresses.
+ * and pods), temporary allowances, and what gossip reveals about addresses.
  */
 
 import { isDeepStrictEqual } from 'node:util';
@@ -21,7 +21,9 @@ import type { Fault, UnclearPeer } from '../../proxy/contract.ts';
 import { lookupTimesFor, STRANGER_WAIT_MS } from '../config/lookup-times.ts';
 import type { FenceConfig } from '../config/resolve.ts';
 import type { PodSelection } from '../kubernetes/pod-selection.ts';
+import { AllowanceTable } from './allowance-table.ts';
 import type { Discovery, Subscription } from './discovery.ts';
+import type { PodRecords } from './pod-records.ts';
 import { merged, SourceResolver, type SourceStatus } from './resolver.ts';
 
 /**
@@ -74,6 +76,8 @@ interface FenceAdmissionOptions {
   /** Undefined while inspection is off, in which case no member names are known. */
   readonly gossip: Pick<GossipView, 'addressRules' | 'setIdentity'> | undefined;
   readonly discovery: Discovery;
+  /** At a gateway: the records of the pods, and the name of the fence's ring in them. */
+  readonly gateway?: { readonly pods: PodRecords; readonly ring: string } | undefined;
   readonly clock: Clock;
   /** Called when a source newly lists `address`. Clears any evidence that the address is foreign. */
   absolve(address: string): void;
@@ -87,13 +91,12 @@ interface AddressFacts {
    * responds there.
    */
   readonly changed: readonly string[];
-  /** Addresses that are temporarily allowed although no source lists them (control/identity/temporary-admission.ts). */
-  readonly temporary: readonly string[];
   /** Addresses that several members shared before the fence restarted. */
   readonly shared: readonly string[];
 }
 
 export class FenceAdmission {
+  readonly allowances: AllowanceTable;
   readonly #options: FenceAdmissionOptions;
   readonly #resolver;
   #config: AdmissionConfig;
@@ -105,7 +108,7 @@ export class FenceAdmission {
   /** An allowlist with only the configured CIDRs. */
   #byCidr: Admission;
   #gossip: AddressRules = NO_ADDRESS_RULES;
-  #facts: AddressFacts = { changed: [], temporary: [], shared: [] };
+  #facts: AddressFacts = { changed: [], shared: [] };
   #listed: ReadonlySet<string> = new Set();
   #rules = NO_ADMISSION_RULES;
   #identity: IdentityRules | undefined;
@@ -145,6 +148,14 @@ export class FenceAdmission {
         if (kind === 'dns') onFault(dnsFault(name, why, this.sources()));
         this.#updateRules();
       },
+    });
+    this.allowances = new AllowanceTable({
+      clock,
+      ring: options.gateway?.ring ?? '',
+      pods: options.gateway?.pods,
+      answeredMs: () => this.#answeredMs,
+      isListedPod: (address) => this.#listed.has(address) && !this.listedByDns().includes(address),
+      onChange: () => this.#updateRules(),
     });
     this.#rules = this.#makeRules();
     this.#updateIdentity();
@@ -290,6 +301,7 @@ export class FenceAdmission {
   stop(): void {
     this.#onChange = () => {};
     this.#resolver.stop();
+    this.allowances.stop();
     this.#subscription?.stop();
     this.#cancelPodsGap?.();
     this.#cancel?.();
@@ -320,6 +332,8 @@ export class FenceAdmission {
     });
     this.#listed = new Set(this.#resolver.listed());
     if (this.answered()) this.#answeredMs ??= this.#options.clock.now();
+    this.allowances.setGrace(this.#resolver.addresses().filter((address) => !this.#listed.has(address)));
+    this.allowances.review();
     this.#updateIdentity();
     this.#updateRules();
     // `absolve` makes the fence forget that an address seemed foreign. The address must already be allowed by then, so
@@ -351,13 +365,13 @@ export class FenceAdmission {
   }
 
   #makeRules(): AdmissionRules {
-    const { changed, temporary, shared } = this.#facts;
+    const { changed, shared } = this.#facts;
     if (this.#resolver.answered()) this.#cidrs = this.#config.cidrs;
     const services = this.#resolver.services();
     return {
       cidrs: this.#cidrs,
       byListing: this.#config.sources.length > 0,
-      dns: merged([this.#resolver.addresses(), temporary], this.#rules.dns),
+      dns: merged([this.#resolver.listed(), this.allowances.addresses()], this.#rules.dns),
       byName: this.#config.names.length > 0,
       misnamed: this.#gossip.misnamed,
       shared: merged([this.#gossip.shared, shared], this.#rules.shared),

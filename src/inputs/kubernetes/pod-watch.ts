@@ -44,6 +44,24 @@ export async function listPodsAt(
   return pods.filter(({ addresses }) => addresses.includes(address));
 }
 
+/**
+ * Lists the pod with this name, if it exists. Unlike a 404 from a request for the pod itself, an empty list cannot come
+ * from a misconfigured proxy. Rejects with an ApiError.
+ */
+export function listPodsNamed(
+  api: KubernetesApi,
+  namespace: string,
+  name: string,
+  signal: AbortSignal,
+): Promise<readonly Pod[]> {
+  const query = { fieldSelector: `metadata.name=${name}` };
+  return listAll(
+    api,
+    podPaths([namespace]).map((path) => ({ path, query, read: readPod })),
+    signal,
+  );
+}
+
 /** Lists all running pods for which `fits` returns true. Rejects with an ApiError. */
 export function searchPods(
   api: KubernetesApi,

@@ -14,6 +14,7 @@ import { formatEndpoint } from '../../core/protocol/address.ts';
 import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
 import type { Config, FenceConfig } from '../../inputs/config/resolve.ts';
 import { createPodLists, type PodLists } from '../../inputs/discovery/pod-lists.ts';
+import { PodRecords } from '../../inputs/discovery/pod-records.ts';
 import { GatewayToken } from '../../report/admin/gateway-token.ts';
 import { logFindings } from '../../report/findings/log.ts';
 import { AppNamings } from '../gateway/app-namings.ts';
@@ -166,8 +167,8 @@ export class GatewayAssembly {
       ),
     });
     const podHasAddress = createPodAddressCheck({ ...peerOptions, api, clock, installation });
-    const wasPodDeleted = (uid: string): boolean => gateway.wasDeleted(uid);
-    const guardEnv: GuardEnv = { ...this.#guardEnv(node, token, stateFile), podHasAddress, wasPodDeleted };
+    const podRecords = new PodRecords(api, clock);
+    const guardEnv: GuardEnv = { ...this.#guardEnv(node, token, stateFile), podHasAddress, podRecords };
     const gateway = createGateway({
       node: nodeName,
       namespaces,
@@ -175,6 +176,7 @@ export class GatewayAssembly {
       rings,
       podLists: this.#podLists,
       podIndex,
+      podRecords,
       appNamings,
       clock,
       log,

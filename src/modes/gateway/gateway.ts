@@ -11,11 +11,11 @@ import { BoundedTable } from '../../core/gossip/bounded.ts';
 import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
 import { readRingSpec } from '../../inputs/config/ring-spec.ts';
 import type { PodLists } from '../../inputs/discovery/pod-lists.ts';
+import type { PodRecords } from '../../inputs/discovery/pod-records.ts';
 import { objectNameOf } from '../../inputs/kubernetes/gossip-ring.ts';
 import { fieldsOf, type Pod } from '../../inputs/kubernetes/pod.ts';
 import { appOfMember } from './app-namings.ts';
 import { isFencedFromStart } from './configured-stage.ts';
-import { DeletedPods } from './deleted-pods.ts';
 import { type PreviousPods, removeLeftovers } from './node/leftovers.ts';
 import { OpenPorts } from './open-ports.ts';
 import { type PodFacts, type PodOrigin, type PodPlan, planPod, type SpecOf } from './plan.ts';
@@ -46,6 +46,7 @@ export interface GatewayOptions extends PodReconcilerOptions {
   /** Receives the pods of all rings, from all nodes. */
   readonly podLists: Pick<PodLists, 'take'>;
   readonly podIndex?: Pick<PodIndex, 'update'>;
+  readonly podRecords?: Pick<PodRecords, 'update'>;
 }
 
 export interface Gateway {
@@ -57,8 +58,6 @@ export interface Gateway {
   unfencedPorts(): readonly UnfencedPort[];
   /** The selected pods of all nodes. */
   members(): readonly PlannedMember[];
-  /** Whether the member pod with this UID was deleted while this gateway was running (deleted-pods.ts). */
-  wasDeleted(uid: string): boolean;
   /** Schedules a new planning pass. Call it when any input from the options has changed. */
   refresh(): void;
   start(): void;
@@ -99,7 +98,6 @@ export function createGateway(options: GatewayOptions): Gateway {
   const reconcilers = new Map<string, PodReconciler>();
   const membersByUid = new Map<string, CachedMember>();
   const differences = new Differences<CachedMember>();
-  const deletedPods = new DeletedPods();
   const byApp = new LiveGroups<CachedMember>(appOfMember);
   const byRing = new LiveGroups<CachedMember>(({ rings = [] }) => rings.map(({ cluster }) => cluster));
   /**
@@ -161,7 +159,7 @@ export function createGateway(options: GatewayOptions): Gateway {
     const changes = differences.take(selected);
     for (const { pod } of changes.removed) membersByUid.delete(pod.uid);
     for (const one of changes.added) membersByUid.set(one.pod.uid, one);
-    deletedPods.update(changes, pods);
+    options.podRecords?.update(changes);
     byApp.apply(changes);
     appNamings.update(byApp.all, advanced, options.settings());
     for (const ring of byRing.apply(changes)) {
@@ -228,7 +226,6 @@ export function createGateway(options: GatewayOptions): Gateway {
     pods: () => all().flatMap((reconciler) => reconciler.status() ?? []),
     unfencedPorts: () => openPorts.unfenced(),
     members: () => selected,
-    wasDeleted: (uid) => deletedPods.has(uid),
     refresh,
     start: tick,
     async stop() {

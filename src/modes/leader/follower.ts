@@ -10,7 +10,7 @@ import type { Evidence } from '../../control/adoption/readiness/evidence.ts';
 import { isForeignMember } from '../../control/adoption/readiness/ownership.ts';
 import { foreignAddressesIn, nearestPossible } from '../../control/adoption/stage-guard.ts';
 import type { GatewayAddress, RingLeader } from '../../control/fence/leader.ts';
-import { type FenceState, natEndpointOf } from '../../control/fence/state.ts';
+import { type FenceState, natEndpointOf, podFieldsOf } from '../../control/fence/state.ts';
 import { objectionKey } from '../../control/ring/next-step.ts';
 import type { RingReport } from '../../control/ring/report.ts';
 import type { Ring } from '../../control/ring/ring.ts';
@@ -357,6 +357,7 @@ function reportOf(
         config.name,
         {
           ...stageFacts,
+          ...podFieldsOf(fence),
           appLabel,
           hasKeys: inspection.keys.count() > 0,
           ...refusedLabelsOf(fence),

@@ -32,6 +32,10 @@ const stage = z.enum(STAGES);
  */
 const rosterFence = z.object({
   addresses: z.array(z.string()),
+  /** The app's pod. Earlier Ringfence releases omit these three fields. */
+  podUid: z.string().optional(),
+  podNamespace: z.string().optional(),
+  podName: z.string().optional(),
   /** The name of the fence's ring, escaped. */
   cluster: z.string().optional(),
   label: z.string(),

@@ -41,8 +41,10 @@ export function rostersOf(answers: ReadonlyMap<string, NodeResult>): ReadonlyMap
 
 function rosterFenceOf(fence: RosterFence): RosterFence {
   const { addresses, cluster, label, member, appLabel, refusedLabels, stage, starting, isAppAlone, isUnused } = fence;
+  const { podUid, podNamespace, podName } = fence;
   return {
     addresses,
+    ...(podUid !== undefined && { podUid, podNamespace, podName }),
     cluster,
     label,
     member,

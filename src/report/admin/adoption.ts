@@ -11,7 +11,14 @@ import { marksOf } from '../../control/adoption/readiness/marks.ts';
 import type { Belonging } from '../../control/adoption/readiness/ownership.ts';
 import type { Step } from '../../control/adoption/readiness/readiness.ts';
 import type { FenceState } from '../../control/fence/state.ts';
-import { labelledSenders, natEndpointOf, nextStage, readyToAdvance, wantedLabelOf } from '../../control/fence/state.ts';
+import {
+  labelledSenders,
+  natEndpointOf,
+  nextStage,
+  podFieldsOf,
+  readyToAdvance,
+  wantedLabelOf,
+} from '../../control/fence/state.ts';
 import { REFUSALS_MAX } from '../../control/probe/fleet.ts';
 import { classifiedMembers } from '../../control/ring/members.ts';
 import { sourceText } from '../../core/policy/source.ts';
@@ -70,7 +77,7 @@ function showGateways(rings: ProcessState['rings']) {
 function briefOf(fence: FenceState) {
   const { config, adoption, inspection } = fence;
   const { machine } = adoption;
-  const { clock, podUid } = fence.env;
+  const { clock } = fence.env;
   const wantedLabel = wantedLabelOf(fence);
   const refusals = adoption
     .cutOffs()
@@ -85,7 +92,7 @@ function briefOf(fence: FenceState) {
     ...(wantedLabel !== undefined && { wantedLabel }),
     ...(config.isLabelConfirmed && { isLabelConfirmed: true }),
     ...(config.installation !== undefined && { installation: config.installation }),
-    ...(podUid !== undefined && { podUid }),
+    ...podFieldsOf(fence),
     member: inspection.gossip?.app() ?? null,
     ...natEndpointOf(fence),
     stage: machine.stage(),

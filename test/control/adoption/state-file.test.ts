@@ -210,6 +210,20 @@ t.test('no remembered time lies in the future after the wall clock was set back'
   t.strictSame(second.ringOf('traces', BLUE).addresses, addresses);
 });
 
+t.test('an address is stored with its pod, and an invalid pod does not cost the address', async (t) => {
+  const file = join(t.testdir({}), 'state.json');
+  const first = await opened(file);
+  const pod = { uid: 'uid-1', namespace: 'traces', name: 'tempo-0' };
+  const addresses = [member(1, { pod }), member(2, { pod: { uid: 7 } })];
+  await first.state.save('traces', BLUE, 'accept');
+  await first.state.saveRing('traces', BLUE, { transport: undefined, addresses });
+  const found = (await opened(file)).state.ringOf('traces', BLUE).addresses;
+  t.strictSame(
+    found.map((row) => row.pod),
+    [pod, undefined],
+  );
+});
+
 t.test('a ring that is corrupt costs no stage', async (t) => {
   const rows: readonly unknown[] = [
     7,

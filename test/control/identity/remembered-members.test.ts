@@ -29,7 +29,7 @@ function stand(...aged: readonly number[]) {
     clock,
     windowMs: WINDOW_MS,
     before: { transport: 'dskit', addresses },
-    currentFacts: () => ({ evidence: now.evidence, isShared: () => false, ownMs: () => 0 }),
+    currentFacts: () => ({ evidence: now.evidence, isShared: () => false, ownMs: () => 0, holderOf: () => undefined }),
     answered: () => now.dns,
     transport: () => undefined,
     app: () => undefined,
@@ -121,7 +121,7 @@ t.test('joins outlive a restart, and their end is written at the next look', asy
   createRememberedMembers({
     ...{ clock, windowMs: WINDOW_MS, answered: () => true, transport: () => undefined, app: () => undefined },
     before: { transport: undefined, addresses: [], joins: [join] },
-    currentFacts: () => ({ evidence: [], isShared: () => false, ownMs: () => 0 }),
+    currentFacts: () => ({ evidence: [], isShared: () => false, ownMs: () => 0, holderOf: () => undefined }),
     appPort: () => undefined,
     joins: { all: () => [...joins], add: (one) => joins.push(one) },
     save: (ring) => saved.push(ring.joins),

@@ -1,19 +1,24 @@
 /** Who is let in while DNS is silent or behind. */
+
 import t from 'tap';
 import type { RememberedAddress } from '../../../src/control/adoption/readiness/remembered.ts';
 import { createLabelCheck, createTemporaryAdmission } from '../../../src/control/identity/temporary-admission.ts';
 import type { PingResult, ProbeTarget } from '../../../src/control/probe/prober.ts';
 import { DNS_AGE_MS } from '../../../src/core/policy/admission.ts';
+import type { PodRef } from '../../../src/core/policy/allowances.ts';
+import { AllowanceTable } from '../../../src/inputs/discovery/allowance-table.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
+import { mockCluster, RING, refOf } from '../../inputs/discovery/mock-cluster.ts';
 
 const ADDRESS = '10.0.0.3';
 const WINDOW_MS = 600_000;
 const CALLED = { address: ADDRESS, reached: true };
 const MADE_UP = { address: ADDRESS, reached: false };
 
-/** One address, at which `blue-3` was before the restart; nobody answers there until a test says so. */
-function stand() {
+/** One address, at which `blue-3` was before the restart. Nothing responds there until a test changes `now`. */
+function stand({ isGateway = false } = {}) {
   const clock = createFakeClock();
+  const cluster = mockCluster(clock);
   const known: RememberedAddress = {
     ...{ address: ADDRESS, atMs: clock.now() - 1_000, ownMs: 0, sharedMs: 0 },
     members: [{ name: 'blue-3', port: 7946 }],
@@ -22,36 +27,50 @@ function stand() {
     known: known as RememberedAddress | undefined,
     named: false,
     isPodListed: false,
-    hasLostAddress: false,
     byListing: true,
     dnsMs: undefined as number | undefined,
     outcome: 'silent' as PingResult['outcome'],
     fenced: false,
+    fencePod: undefined as PodRef | undefined,
+    hasLabel: false,
     isLate: false,
   };
   const asked: string[] = [];
   const confirmed: string[] = [];
   let letIn: readonly string[] = [];
+  const allowances: AllowanceTable = new AllowanceTable({
+    clock,
+    ring: RING,
+    pods: isGateway ? cluster.records : undefined,
+    isListedPod: () => now.isPodListed,
+    answeredMs: () => now.dnsMs,
+    onChange() {
+      letIn = allowances.addresses();
+    },
+  });
   const temporary = createTemporaryAdmission({
     clock,
     windowMs: WINDOW_MS,
     rememberedMembers: { of: () => now.known, confirm: (address) => confirmed.push(address) },
+    allowances,
     isAllowlisted: () => now.named,
-    isListedPod: () => now.isPodListed,
-    hasLostAddress: () => now.hasLostAddress,
     byListing: () => now.byListing,
     answeredMs: () => now.dnsMs,
-    async probeIdentity(address, members) {
-      asked.push(`call ${address}`, ...members.map(({ name, port }) => `${name} ${port}`));
-      if (now.fenced) return 'answered';
-      if (now.isLate) return 'late';
-      return members.length > 0 ? now.outcome : 'silent';
-    },
-    onChange: (addresses) => {
-      letIn = addresses;
+    checks: {
+      knowsPods: isGateway,
+      accepts: (claim) => allowances.accepts(claim, 250),
+      respondsWithOwnLabel: async () => now.hasLabel,
+      fenceClaim: async (address) => (now.fenced ? { address, holder: now.fencePod, asOfMs: clock.now() } : undefined),
+      createProbe: (secondaryChecks) => async (address, members) => {
+        asked.push(`call ${address}`, ...members.map(({ name, port }) => `${name} ${port}`));
+        if (members.length > 0 && now.outcome === 'answered') return 'answered';
+        for (const check of secondaryChecks) if (await check(address)) return 'answered';
+        if (now.isLate) return 'late';
+        return members.length > 0 ? now.outcome : 'silent';
+      },
     },
   });
-  return { clock, now, known, asked, confirmed, letIn: () => letIn, ...temporary };
+  return { clock, cluster, now, known, asked, confirmed, letIn: () => letIn, ...temporary };
 }
 
 t.test('a member from before the restart that answers to its name is let in, a new tenant is not', async (t) => {
@@ -160,7 +179,6 @@ t.test('nobody is asked about whom the rules name, and nobody twice at once', as
   it.now.named = false;
   await Promise.all([it.lookUp(CALLED), it.lookUp(CALLED)]);
   t.equal(it.asked.length, 2);
-  it.stop();
 });
 
 t.test('an answer counts that carried the label, or whose label the fence took off', async (t) => {
@@ -196,11 +214,60 @@ t.test('without datagrams, or without a label of ours on the way, nobody is aske
   t.equal(await createLabelCheck({ ...rest, round })(ADDRESS), false);
 });
 
-t.test('a stored member that has lost its address is not pinged, but a new fence there still counts', async (t) => {
-  const it = stand();
-  Object.assign(it.now, { outcome: 'answered', hasLostAddress: true });
-  t.equal(await it.lookUp(CALLED), false);
-  t.strictSame(it.asked, [`call ${ADDRESS}`]);
-  it.now.fenced = true;
+t.test('the stored member of a deleted pod is not pinged, but the fence of a new pod counts', async (t) => {
+  for (const source of ['state file', 'watch']) {
+    const it = stand({ isGateway: true });
+    if (source === 'watch') {
+      it.cluster.put('old', [ADDRESS]);
+      it.cluster.delete('old');
+    } else it.now.known = { ...it.known, pod: refOf('old') };
+    it.now.outcome = 'answered';
+    t.equal(await it.lookUp(CALLED), false, `the ${source} names the pod`);
+    t.strictSame(it.asked, [`call ${ADDRESS}`]);
+    it.cluster.put('new', []);
+    Object.assign(it.now, { fenced: true, fencePod: refOf('new') });
+    t.equal(await it.lookUp(CALLED), true);
+  }
+});
+
+t.test('each kind of evidence allows the address only until its pod is deleted', async (t) => {
+  const fence = { known: undefined, fenced: true, fencePod: refOf('a') };
+  const evidence: Record<string, (known: RememberedAddress) => object> = {
+    fence: () => fence,
+    'fence and label': () => ({ ...fence, hasLabel: true }),
+    ping: (known) => ({ known: { ...known, pod: refOf('a') }, outcome: 'answered' }),
+    'failed ping': (known) => ({ known: { ...known, pod: refOf('a') }, outcome: 'unable' }),
+    'unnamed address': (known) => ({ known: { ...known, members: [], pod: refOf('a') } }),
+  };
+  for (const [kind, factsOf] of Object.entries(evidence)) {
+    const it = stand({ isGateway: true });
+    it.cluster.put('a', []);
+    Object.assign(it.now, factsOf(it.known));
+    t.strictSame([await it.lookUp(CALLED), it.letIn()], [true, [ADDRESS]], kind);
+    it.cluster.delete('a');
+    await it.clock.pass(0);
+    t.strictSame(it.letIn(), [], `${kind}: the allowance has ended`);
+    t.equal(await it.lookUp(CALLED), false, `${kind}: it is not renewed`);
+  }
+});
+
+t.test('a response with the cluster label is attributed to the last pod at the address', async (t) => {
+  const it = stand({ isGateway: true });
+  Object.assign(it.now, { known: undefined, hasLabel: true });
+  it.cluster.put('a', [ADDRESS]);
+  it.cluster.relabel('a');
   t.equal(await it.lookUp(CALLED), true);
+  it.cluster.delete('a');
+  await it.clock.pass(5_000);
+  t.strictSame([it.letIn(), await it.lookUp(CALLED)], [[], false]);
+});
+
+t.test('a fence that names no pod is allowed at the address of a deleted pod', async (t) => {
+  const it = stand({ isGateway: true });
+  Object.assign(it.now, { known: undefined, fenced: true });
+  it.cluster.put('old', [ADDRESS]);
+  it.cluster.delete('old');
+  t.equal(await it.lookUp(CALLED), true);
+  await it.clock.pass(30_000);
+  t.strictSame(it.letIn(), [ADDRESS]);
 });

@@ -318,15 +318,16 @@ t.test('who is introduced is admitted beside what DNS lists, and may share an ad
   start(it);
   await it.clock.pass(0);
   const rules = it.admission.rules();
-  it.admission.learn({ temporary: [] });
+  it.admission.learn({ shared: [] });
   t.equal(it.admission.rules(), rules, 'nothing new');
-  it.admission.learn({ temporary: ['10.0.0.9'] });
+  it.admission.allowances.grant({ address: '10.0.0.9', holder: undefined, asOfMs: 0 }, 'probe', 2 * REFRESH_MS);
   it.admission.learn({ shared: ['10.0.0.9'] });
   matches(t, it.changes.at(-1), { dns: ['10.0.0.9'], shared: ['10.0.0.9'] });
   it.dns.set('ring.test', ['10.0.0.1']);
   await it.clock.pass(REFRESH_MS);
   t.strictSame(it.admission.rules().dns, ['10.0.0.1', '10.0.0.9']);
-  it.admission.learn({ temporary: [], shared: [] });
+  it.admission.learn({ shared: [] });
+  await it.clock.pass(REFRESH_MS + 1_000);
   matches(t, it.changes.at(-1), { dns: ['10.0.0.1'], shared: [] });
 });
 

@@ -114,8 +114,15 @@ t.test('a ring among neighbours', { skip }, async (t) => {
       return nextOwner.join(survivor).finally(() => fence.kill('SIGKILL'));
     };
     t.equal(await joinWhileFenceResponds(response), false, 'while a slower gateway still runs its fence');
-    const ofNewPod = { ...response, fences: [{ ...response.fences[0], podUid: 'not-listed-yet' }] };
-    t.equal(await joinWhileFenceResponds(ofNewPod), true, 'until a new pod of the ring has the address');
+    const ofPod = (podUid: string, podName: string) => ({
+      ...response,
+      fences: [{ ...response.fences[0], podUid, podName }],
+    });
+    t.equal(await joinWhileFenceResponds(ofPod('never-watched', 'mimir-2')), false, 'also if the watch missed the pod');
+    // This pod has no address yet, and its labels keep it out of the gateway's watch.
+    await addPod('default', 'mimir-2', { labels: {} });
+    const { uid } = (await call('GET', `${podsOf('default')}/mimir-2`)).metadata;
+    t.equal(await joinWhileFenceResponds(ofPod(uid, 'mimir-2')), true, 'until the fence of an existing pod responds');
     await nextOwner.process.kill('SIGKILL');
   });
 

@@ -5,6 +5,7 @@
 
 import { isAliveOrSuspect } from '../../../core/gossip/members.ts';
 import { canonicalAddress } from '../../../core/policy/admission.ts';
+import type { PodRef } from '../../../core/policy/allowances.ts';
 import type { Evidence } from './evidence.ts';
 
 /** The maximum number of member names that are kept for one address. */
@@ -21,6 +22,8 @@ export interface RememberedAddress {
   readonly sharedMs: number;
   /** The members that gossip listed at the address, if any. */
   readonly members: readonly { readonly name: string; readonly port: number }[];
+  /** The members' pod. Only a gateway knows it, and earlier releases do not store it. */
+  readonly pod?: PodRef;
 }
 
 export interface RememberSources {
@@ -38,6 +41,8 @@ export interface RememberSources {
   isShared(address: string): boolean;
   /** When the address last sent our label. 0 if it never did, or has sent a foreign label since. */
   ownMs(address: string): number;
+  /** Returns the pod that has the address, or had it recently. */
+  holderOf(address: string): PodRef | undefined;
 }
 
 /**
@@ -68,18 +73,22 @@ export function updateRemembered(ring: RememberSources): Map<string, RememberedA
     if (nowMs - atMs > windowMs) continue;
     const sharedMs = ring.isShared(address) ? nowMs : (old?.sharedMs ?? 0);
     // For a while after startup, gossip lists no members, so the old names are kept.
-    kept.set(address, { address, atMs, ownMs, sharedMs, members: named.length > 0 ? named : (old?.members ?? []) });
+    const row = { address, atMs, ownMs, sharedMs, members: named.length > 0 ? named : (old?.members ?? []) };
+    // If the address is allowed although its last pod is long gone, it has another owner by now.
+    const pod = ring.holderOf(address) ?? (certain.has(address) ? undefined : old?.pod);
+    kept.set(address, pod === undefined ? row : { ...row, pod });
   }
   return kept;
 }
 
-/** Whether both maps have the same members at the same addresses. Timestamps are ignored. */
+/** Whether both maps have the same members and pods at the same addresses. Timestamps are ignored. */
 export function sameMembers(
   a: ReadonlyMap<string, RememberedAddress>,
   b: ReadonlyMap<string, RememberedAddress>,
 ): boolean {
   if (a.size !== b.size) return false;
-  for (const [address, { members }] of a) {
+  for (const [address, { members, pod }] of a) {
+    if (b.get(address)?.pod?.uid !== pod?.uid) return false;
     const others = b.get(address)?.members;
     if (others?.length !== members.length) return false;
     if (!members.every(({ name, port }, i) => others[i]?.name === name && others[i]?.port === port)) return false;

@@ -29,6 +29,7 @@ function after(before: readonly RememberedAddress[], change: Partial<RememberSou
     isCertain: () => true,
     isShared: () => false,
     ownMs: () => 0,
+    holderOf: () => undefined,
     ...change,
   };
   return [...updateRemembered(ring).values()];
@@ -81,4 +82,17 @@ t.test('whether members came or went', async (t) => {
     map(known({ members: [{ name: 'm-1', port: 7947 }] })),
   ];
   for (const other of others) t.equal(sameMembers(map(known()), other), false);
+});
+
+t.test('an address keeps its pod until it has another owner', async (t) => {
+  const [old, next] = [{ uid: 'old' }, { uid: 'next' }];
+  const podAfter = (change: Partial<RememberSources>) => after([known({ pod: old })], change)[0]?.pod;
+  t.strictSame(podAfter({ evidence: [row({ admitted: false })] }), old, 'also long after the pod was deleted');
+  t.strictSame(podAfter({ evidence: [row()], holderOf: () => next }), next);
+  t.equal(podAfter({ evidence: [row()] }), undefined, 'the address is allowed, but no pod has it');
+  const byAddress = (pod: { uid: string }) => new Map([[A, known({ pod })]]);
+  t.strictSame(
+    [sameMembers(byAddress(old), byAddress(old)), sameMembers(byAddress(old), byAddress(next))],
+    [true, false],
+  );
 });
