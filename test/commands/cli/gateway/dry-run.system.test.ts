@@ -217,9 +217,9 @@ t.test('network policies warn that they open the other ports', async (t) => {
   for (const document of documents) {
     matches(t, document, /^# warning: .* from anywhere[\s\S]*use --gossip-only/);
     matches(t, parse(document), { apiVersion: 'networking.k8s.io/v1', kind: 'NetworkPolicy' });
-    t.equal(parse(document).spec.ingress.filter(({ from }) => from === undefined).length, 1);
+    t.equal(parse(document).spec.ingress.filter((rule: object) => !('from' in rule)).length, 1);
   }
-  t.equal(parse(documents[0]).spec.podSelector.matchLabels.alertmanager, 'main');
+  t.equal(parse(documents[0] ?? '').spec.podSelector.matchLabels.alertmanager, 'main');
 });
 
 t.test('with --gossip-only, a network policy allows only gossip between the members', async (t) => {
