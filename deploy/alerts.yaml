@@ -429,13 +429,13 @@ groups:
           description: Run `ringfence status` for the details. Check the node and its gateway's log. Also check that gateways can reach each other's admin port.
           runbook_url: docs/oncall/findings.md#ringfencenodesilent
       - alert: RingfencePortNotFenced
-        expr: max by (cluster, ring, code) (ringfence_finding{code=~"gossip_past_fence|port_not_fenced"})
+        expr: max by (cluster, ring, code) (ringfence_finding{code=~"gossip_past_fence|peer_port_not_fenced|port_not_fenced"})
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: 'Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: {{ if eq $labels.code "gossip_past_fence" }}Gossip bypasses the fence, because the app advertises its own port (listen mode), or runs as a user whose connections are not intercepted (transparent mode).{{ end }}{{ if eq $labels.code "port_not_fenced" }}Gossip uses an unfenced port, so rings can merge through it.{{ end }}'
-          description: Run `ringfence status` for the details. {{ if eq $labels.code "gossip_past_fence" }}In listen mode, configure the app to advertise the fence's port. On a host, set `transparent.host.user` to the app's user. Never run the app with the fence's uid.{{ end }}{{ if eq $labels.code "port_not_fenced" }}Use the fenced port, or add the other port to `transparent.peerPorts`. If a service mesh intercepts the port, exclude it from the mesh.{{ end }}
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: {{ if eq $labels.code \"gossip_past_fence\" }}Gossip bypasses the fence, because the app advertises its own port (listen mode), or runs as the wrong user (transparent mode).{{ end }}{{ if eq $labels.code \"peer_port_not_fenced\" }}Connections to a member's port bypass the sender's fence.{{ end }}{{ if eq $labels.code \"port_not_fenced\" }}Gossip uses an unfenced port, so rings can merge through it.{{ end }}"
+          description: Run `ringfence status` for the details. {{ if eq $labels.code "gossip_past_fence" }}In listen mode, configure the app to advertise the fence's port. On a host, set `transparent.host.user` to the app's user. Never run the app with the fence's uid.{{ end }}{{ if eq $labels.code "peer_port_not_fenced" }}Add the port to the sender's `transparent.peerPorts`.{{ end }}{{ if eq $labels.code "port_not_fenced" }}Use the fenced port, or add the other to `transparent.peerPorts`. Exclude gossip ports from any service mesh.{{ end }}
           runbook_url: docs/oncall/findings.md#ringfenceportnotfenced
       - alert: RingfenceMemberUnreachable
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"member_unreachable"})
@@ -516,7 +516,7 @@ groups:
           severity: warning
         annotations:
           summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: The traffic on the fenced port is not memberlist gossip. For example, Alloy gossips over HTTP/2."
-          description: Run `ringfence status` for the details. Move the fence to the app's memberlist port. If the app does not use memberlist, remove the fence, because a fence at accept or higher rejects this traffic.
+          description: Run `ringfence status` for the details. Move the fence to the app's memberlist port, or remove it. At accept or higher, it rejects this traffic.
           runbook_url: docs/oncall/findings.md#ringfencenotgossip
       - alert: RingfenceMembersUnknown
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"members_unknown"})
@@ -579,7 +579,7 @@ groups:
           severity: warning
         annotations:
           summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: {{ if eq $labels.code \"spec_refused\" }}The GossipRing's spec is invalid.{{ end }}{{ if eq $labels.code \"kernel_unsupported\" }}A node's kernel lacks a module that the nftables rules need. Pods on that node have no fence, so the ring cannot advance.{{ end }}{{ if eq $labels.code \"held_down\" }}Someone manually lowered the ring below its configured stage.{{ end }}"
-          description: Run `ringfence status` for the details. {{ if eq $labels.code "spec_refused" }}Correct the spec.{{ end }}{{ if eq $labels.code "kernel_unsupported" }}Load the module listed in the finding, or move the pods to nodes with a different OS image.{{ end }}{{ if eq $labels.code "held_down" }}Advance it with `ringfence stage --fleet`, or configure the lower stage.{{ end }}
+          description: Run `ringfence status` for the details. {{ if eq $labels.code "spec_refused" }}Correct the spec.{{ end }}{{ if eq $labels.code "kernel_unsupported" }}Load the module, or move the pods to another OS image.{{ end }}{{ if eq $labels.code "held_down" }}Advance it with `ringfence stage --fleet`, or configure the lower stage.{{ end }}
           runbook_url: docs/oncall/findings.md#ringfenceringstalled
       - alert: RingfenceStagesApart
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"stages_apart"})
@@ -659,7 +659,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: {{ if eq $labels.code "join_vetoed" }}A join between two members failed while one of them had no fence yet. Retrying it might merge two rings.{{ end }}{{ if eq $labels.code "join_needs_keys" }}A join between two members failed while one of them had no fence yet. The fence needs the gossip keys to retry it.{{ end }}'
+          summary: 'Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: {{ if eq $labels.code "join_vetoed" }}A join failed while one member had no fence yet. Retrying it might merge two rings.{{ end }}{{ if eq $labels.code "join_needs_keys" }}A join between two members failed while one of them had no fence yet. The fence needs the gossip keys to retry it.{{ end }}'
           description: Run `ringfence status` for the details. {{ if eq $labels.code "join_vetoed" }}A member or hash ring instance seems foreign. If it is yours, add it to the allowlist. Otherwise, turn on quarantine, or forget the instance on the app's ring page.{{ end }}{{ if eq $labels.code "join_needs_keys" }}Give the fence the keys (encryption.keyFiles), or make the app join again.{{ end }}
           runbook_url: docs/oncall/findings.md#ringfencejoinpending
       - alert: RingfenceNoLeader
@@ -677,8 +677,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: A member exchanged gossip with another ring. If that ring has no fences, it may keep sending its data to your instances."
-          description: Run `ringfence status` for the details. Run `ringfence check` to find your instances in the other ring, and forget them on that app's ring page. To prevent a recurrence, set `webhook.awaitGateway`.
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: A member exchanged gossip with another ring. If that ring has no fences, it may keep sending data to your instances."
+          description: Run `ringfence status` for the details. Find your instances in that ring with `ringfence check`, and forget them there. To prevent this, set `webhook.awaitGateway`.
           runbook_url: docs/oncall/findings.md#ringfencemetotherring
       - alert: RingfenceStateNearLimit
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"state_near_limit"})
@@ -695,6 +695,6 @@ groups:
         labels:
           severity: info
         annotations:
-          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: Ingesters of another cluster own partitions in a partition ring. Queries can go to those ingesters while the rings are merged."
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: Ingesters of another cluster own partitions, and can receive queries while the rings are merged."
           description: Run `ringfence status` for the details. Separate the rings. The foreign ingesters stay registered, so check that one of your ingesters also owns each partition.
           runbook_url: docs/oncall/findings.md#ringfenceforeignpartitionowners

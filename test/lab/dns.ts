@@ -7,9 +7,16 @@ import type { Host, Lab } from './lab.ts';
 /** Where `ip netns exec` takes a namespace's own resolv.conf from. */
 const NETNS_FILES = '/etc/netns';
 
+interface Endpoint {
+  readonly address: string;
+  readonly port: number;
+}
+
 export interface LabDns {
   /** The name's A and AAAA records from the next question on: none is an empty answer, undefined no such name. */
   set(name: string, addresses: readonly string[] | undefined): void;
+  /** Sets the SRV records of a name that starts with `_`. Their targets are IPv4 addresses, as some servers return them. */
+  setService(name: string, endpoints: readonly Endpoint[]): void;
   /** Whether it answers at all; while it does not, askers time out. */
   answer(answers: boolean): void;
   /** How many questions it was asked so far. */
@@ -42,6 +49,10 @@ export async function startDns(lab: Lab, name = 'dns', ipv4 = '10.77.0.253'): Pr
       else zone.set(asked.toLowerCase(), addresses.map(recordOf));
       write();
     },
+    setService(asked, endpoints) {
+      zone.set(asked.toLowerCase(), endpoints.map(serviceRecordOf));
+      write();
+    },
     answer(will) {
       answers = will;
       write();
@@ -64,6 +75,12 @@ function recordOf(address: string): string {
   const bytes = parseAddress(address);
   if (bytes === undefined) throw new Error(`${address} is no address`);
   return Buffer.from(address.includes(':') ? bytes : bytes.subarray(12)).toString('hex');
+}
+
+/** The data of an SRV record, in hex: priority, weight, port and target. */
+function serviceRecordOf({ address, port }: Endpoint): string {
+  const target = address.split('.').flatMap((label) => [label.length, ...Buffer.from(label)]);
+  return Buffer.from([0, 1, 0, 1, port >> 8, port & 255, ...target, 0]).toString('hex');
 }
 
 /** Files of test processes that are gone. */
@@ -94,14 +111,14 @@ const SERVER = `
     const { answers, names } = JSON.parse(readFileSync(process.argv[1], 'utf8'));
     if (!answers) return;
     const { name, type, end } = question(message);
-    const bytes = type === 1 ? 4 : type === 28 ? 16 : 0;
-    const records = (names[name] ?? []).map((hex) => Buffer.from(hex, 'hex')).filter((data) => data.length === bytes);
+    const typeOf = ({ length }) => (name.startsWith('_') ? 33 : length === 4 ? 1 : 28);
+    const records = (names[name] ?? []).map((hex) => Buffer.from(hex, 'hex')).filter((data) => typeOf(data) === type);
     const header = Buffer.from(message.subarray(0, 12));
     header.writeUInt16BE(names[name] === undefined ? 0x8183 : 0x8180, 2);
     header.writeUInt16BE(1, 4);
     header.writeUInt16BE(records.length, 6);
     header.writeUInt32BE(0, 8);
-    const rows = records.map((data) => Buffer.concat([Buffer.of(0xc0, 12, 0, type, 0, 1, 0, 0, 0, 1, 0, bytes), data]));
+    const rows = records.map((data) => Buffer.concat([Buffer.of(0xc0, 12, 0, type, 0, 1, 0, 0, 0, 1, 0, data.length), data]));
     socket.send(Buffer.concat([header, message.subarray(12, end), ...rows]), from.port, from.address);
   });
   socket.bind(53, '0.0.0.0', () => console.log('listening'));

@@ -4,9 +4,9 @@
  */
 
 import { groupBy, groups } from '../../base/process/group-by.ts';
+import { likelyGossipPorts } from '../../inputs/kubernetes/gossip-ports.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { adviceForGateway, uncoveredPorts } from '../../modes/gateway/extra-ports.ts';
-import { likelyGossipPorts } from '../../modes/gateway/gossip-ports.ts';
 import { APP_NAME_LABEL, knownAppOf, RELEASE_LABEL } from '../../modes/gateway/known-apps.ts';
 import { hasOptedOut, hasSidecar, type PodFacts } from '../../modes/gateway/plan.ts';
 import { qualifiedName, type Survey, whyMayBeSeveralRings } from '../../modes/gateway/survey.ts';

@@ -3,6 +3,7 @@
  * uses the probe results to check each step.
  */
 
+import { memoize } from '../../base/process/memoize.ts';
 import { hasOutboundTls } from '../../core/policy/counters.ts';
 import { listingOf } from '../../core/policy/source.ts';
 import { isBelow, type Stage } from '../../core/policy/stage.ts';
@@ -13,6 +14,7 @@ import { FenceAdmission } from '../../inputs/discovery/admission.ts';
 import { appSeals } from '../../proxy/app.ts';
 import type { UnclearPeer } from '../../proxy/contract.ts';
 import { type FirstStage, firstStage } from '../adoption/first-stage.ts';
+import type { Evidence } from '../adoption/readiness/evidence.ts';
 import { autoWaitMs } from '../adoption/readiness/fully-fenced.ts';
 import { listsOtherMembers } from '../adoption/readiness/single-member.ts';
 import { hasOtherLabel, type MarksReport } from '../adoption/readiness/situation.ts';
@@ -21,6 +23,7 @@ import { changeText, createStageMachine, type OwnedStageMachine } from '../adopt
 import { createStarter, type Starter } from '../adoption/starter.ts';
 import type { RingMemory } from '../adoption/state-file.ts';
 import { IsolationWatch } from '../identity/isolated-app.ts';
+import { portsByAddress } from '../identity/member-ports.ts';
 import type { MissingMember } from '../identity/missing-members.ts';
 import type { Fleet } from '../probe/fleet.ts';
 import { createPeerLog, LABEL_LOST_WORDS, STALE_DESTINATION_WORDS } from '../telemetry/log/ring-log.ts';
@@ -34,6 +37,7 @@ import { createReadyWatch } from './ready-watch.ts';
 import { policyOf } from './rules.ts';
 import { guardsOutbound } from './state.ts';
 import { largeStateOf } from './state-size.ts';
+import { interceptedPorts, listedOnUnfencedPorts } from './unfenced-ports.ts';
 import { UnusedPort } from './unused-port.ts';
 
 export interface FenceAdoption {
@@ -45,6 +49,8 @@ export interface FenceAdoption {
   readonly own: OwnAddresses;
   readonly loneApp: IsolationWatch;
   readonly unusedPort: UnusedPort;
+  /** Returns the gossip port of the member at the address (identity/member-ports.ts). */
+  portAt(address: string): number;
   /**
    * Identifies an unknown peer. Meanwhile the data path (the code that forwards frames) buffers the peer's frames. When
    * the lookup is done, this calls the data path's `answered` method to release them.
@@ -123,6 +129,7 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
     pingTargets: () => evidence.pingTargets(),
   });
   const ready = createReadyWatch(fence, clock.now);
+  const listedPortAt = (address: string) => admission.listedPortAt(address, [own.port, ...interceptedPorts(fence)]);
   const evidence = composeEvidence({
     memory,
     probeIntervalMs: pace.intervalMs,
@@ -139,6 +146,7 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
     gossip,
     peers: context.peers,
     dns: admission,
+    listedPortAt,
     probe: probes.prober.report,
     fence: ({ address, name }) => probes.fleet.report(address, name),
     wasFenceQueried: (address) => env.adminPort === 0 || probes.fleet.asked(address),
@@ -151,6 +159,9 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
     whyBypassed: () => fence.path.whyBypassed?.(),
     tlsWithoutCertificates: () => fence.config.tls === undefined && hasOutboundTls(fence.counterBuffers()),
   });
+  const memberPorts = memoize((rows: readonly Evidence[]) => portsByAddress(rows, own.port));
+  const portAt = (address: string): number =>
+    memberPorts(evidence.evidence()).get(address) ?? listedPortAt(address) ?? own.port;
   const machine = createMachine(fence, evidence, probes, () => unusedPort.isUnused());
   const unusedPort: UnusedPort = new UnusedPort(fence, machine, probes.fleet, before);
   const identity = composeIdentity(fence, {
@@ -160,6 +171,7 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
     probes,
     own,
     unusedPort,
+    portAt,
     stage: () => machine.stage(),
   });
   const expected = () => admission.expected().filter((address) => !own.has(address));
@@ -191,6 +203,7 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
     own,
     loneApp,
     unusedPort,
+    portAt,
     lookUpPeer(peer) {
       starter?.noteWaitingFrame(peer);
       const { address } = peer;
@@ -221,6 +234,11 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
       const mayAdvanceAlone = stageAbove(machine.stage()) !== undefined && !listsOtherMembers(evidence.evidence());
       void ready.poll(mayAdvanceAlone || loneApp.isQuiet());
       loneApp.tick();
+      if (machine.starting() && fence.path.appUp() === true) {
+        // The app's connections to these peers bypass the fence, so no frame would make it ask for their stage.
+        for (const { address } of listedOnUnfencedPorts(fence, evidence.evidence()))
+          starter?.noteWaitingFrame({ address, reached: true });
+      }
       if (machine.advancedAsSingleMember()) {
         // This fence advanced its stage automatically, because the app seemed to have no peers. But the app may only
         // have been slow to join, and its ring may be at another stage. So once the app dials any peers, ask their

@@ -54,7 +54,7 @@ export async function examine(
   const mayBeOurs = isOurs || isAdmitted || (isAppIsolated && refusal?.direction === 'outbound');
   if (ofFence.fence === 'foreign' || !mayBeHarmed || !mayBeOurs) return ofFence;
 
-  const member = { address, port: adoption.own.port };
+  const member = { address, port: adoption.portAt(address) };
   const transport = fence.app.transport() ?? 'native';
   const replyTo = async (how: PushPullOptions): Promise<Reply> => {
     const startMs = how.clock.now();

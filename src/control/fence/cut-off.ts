@@ -1,7 +1,4 @@
-/**
- * Connects the cut-off detection (identity/cut-off.ts) to one fence's view of its ring. It covers only members on the
- * fence's own gossip port.
- */
+/** Connects the cut-off detection (identity/cut-off.ts) to one fence's view of its ring. */
 
 import { instanceIds } from '../../core/gossip/gossip.ts';
 import { isAliveOrSuspect } from '../../core/gossip/members.ts';
@@ -63,7 +60,7 @@ export function reportedCutOffs(fence: FenceParts, adoption: FenceAdoption, watc
   const situation = adoption.evidence.situation();
   // If gossip can no longer be read, the member table is stale.
   const isReadable = situation.inspects && whyUnreadable(situation) === undefined;
-  const rows = situation.evidence.filter((row) => !isForeignMember(row) && row.port === adoption.own.port);
+  const rows = watchedMembers(situation.evidence, adoption);
   const shared = fence.rejections
     .rejections(REJECTION_ROWS_MAX)
     .filter(({ reason, lastMs }) => reason === 'peer_foreign' && situation.nowMs - lastMs <= SHARED_ADDRESS_MS);
@@ -77,6 +74,11 @@ export function reportedCutOffs(fence: FenceParts, adoption: FenceAdoption, watc
     });
     return current ?? [];
   });
+}
+
+/** The detection works by address. If an address has members on several ports, it covers only one of those ports. */
+function watchedMembers(evidence: readonly Evidence[], { portAt }: FenceAdoption): readonly Evidence[] {
+  return evidence.filter((row) => !isForeignMember(row) && row.port === portAt(row.address));
 }
 
 /**
@@ -106,7 +108,7 @@ function snapshotOf(
   const { own, admission } = adoption;
   const situation = adoption.evidence.situation();
   const { nowMs, tableMs, inspects } = situation;
-  const rows = situation.evidence.filter((row) => !isForeignMember(row) && row.port === own.port);
+  const rows = watchedMembers(situation.evidence, adoption);
   const aliveAddresses = new Set(rows.filter(isAliveOrSuspect).map(({ address }) => address));
   const isAdmitted = (address: string) => context.admission().admits(address);
   const isUnreadable = lazy(() => !inspects || whyUnreadable(situation) !== undefined);

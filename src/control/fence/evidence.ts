@@ -107,6 +107,8 @@ export interface EvidenceParts {
     admitsOnlyPods?(): boolean;
     sources(): readonly (Source & { readonly lastSuccessMs: number })[];
   };
+  /** Returns the gossip port that an SRV record or a pod gives for the address. */
+  listedPortAt?(address: string): number | undefined;
   probe(target: Target): ProbeReport | undefined;
   fence(target: Target): FenceReport | undefined;
   /**
@@ -412,6 +414,7 @@ function takeSnapshot(
     ...known,
     tableMs,
     listed: dns.listed(),
+    listedPortAt: (address) => parts.listedPortAt?.(address),
     optional: dns.optional?.(),
     spare,
     isLeaving: (address) => dns.isLeaving(address),

@@ -294,6 +294,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
       appDemands: () => ({ label: this.labelModes.takes === 'own', encryption: appSeals(this.context) === true }),
       isAdmitted: (address) => this.context.admission().admits(address),
       hasNoListener: () => this.adoption.unusedPort.hasNoListener(),
+      ringPorts: () => env.ringPorts?.().intercepted ?? [],
       onExcerpt: (source, text) => {
         this.appLabel.noteFrame(source);
         this.rejections.excerpt(source, text);

@@ -37,10 +37,9 @@ interface IdentityParts {
   readonly admission: FenceAdmission;
   readonly evidence: FenceEvidence;
   readonly probes: Probes;
-  /**
-   * The app's addresses and gossip port. A member that is known only by its address is assumed to use the same port.
-   */
   readonly own: OwnAddresses;
+  /** Returns the gossip port of the member at the address. */
+  portAt(address: string): number;
   readonly unusedPort: Pick<UnusedPort, 'state'>;
   stage(): Stage;
 }
@@ -83,7 +82,7 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
   const round = () => (isStopped ? undefined : probes.pinger.round(labelMode()));
   const checkLabel = createLabelCheck({
     round: () => (labelMode() === 'own' && !fence.config.isLabelShared ? round() : undefined),
-    port: own.port,
+    portAt: parts.portAt,
     ownLabelMs,
     now: context.now,
   });

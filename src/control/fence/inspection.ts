@@ -15,7 +15,7 @@ import { createGossipView, type GossipView } from '../../core/gossip/view.ts';
 import { looksEncrypted, openSealedPacket, openSealedStream } from '../../core/protocol/encryption.ts';
 import { MESSAGE_TYPE } from '../../core/protocol/message-type.ts';
 import { describeNotGossip } from '../../core/protocol/not-gossip.ts';
-import type { FenceConfig } from '../../inputs/config/resolve.ts';
+import type { FenceConfig, TransparentMode } from '../../inputs/config/resolve.ts';
 import type { GossipKeys } from '../../inputs/config/secrets/keys.ts';
 import { noteSealOfMember } from '../../proxy/app.ts';
 import {
@@ -107,6 +107,8 @@ interface InspectionOptions {
   isAdmitted(address: string): boolean;
   /** Returns true if the app has not opened its gossip port yet. */
   hasNoListener(): boolean;
+  /** The ports that a gateway intercepts in addition to those in `config`. */
+  ringPorts?(): readonly number[];
   /** Receives an escaped excerpt of each inspected frame. */
   onExcerpt(source: FrameSource, text: () => string): void;
   onFault(fault: Fault): void;
@@ -170,6 +172,8 @@ function openInspection(options: InspectionOptions, keys: GossipKeys) {
   const { now } = options.clock;
   const own = createOwnAddresses(config.mode, network, now);
   const { mode } = config;
+  const isIntercepted = ({ port: ownPort, peerPorts }: TransparentMode, port: number): boolean =>
+    port === ownPort || peerPorts.includes(port) || options.ringPorts?.().includes(port) === true;
   const gossip = createGossipView({
     startedMs: now(),
     wallTime: (ms) => wallTime(options.clock, ms),
@@ -186,8 +190,7 @@ function openInspection(options: InspectionOptions, keys: GossipKeys) {
     // Some traffic always bypasses the fence: traffic that stays inside the network namespace, and the app's outbound
     // connections if the fence is in `listen` mode rather than `transparent` mode. No setting can change that, so this
     // traffic is not reported as unfenced.
-    isUnfenced: (address, port) =>
-      mode.kind === 'transparent' && port !== mode.port && !mode.peerPorts.includes(port) && !own.has(address),
+    isUnfenced: (address, port) => mode.kind === 'transparent' && !isIntercepted(mode, port) && !own.has(address),
     quarantining: () => isQuarantining(options) && mayChange(),
     quarantineScope: () => ({ byGossip: options.quarantine(), pods: options.otherPods() }),
   });

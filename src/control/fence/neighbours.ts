@@ -17,14 +17,13 @@ export function composeNeighbours(fence: FenceParts, { own }: FenceAdoption): Ne
   const { pods, podHasAddress: hasAddress, clock } = fence.env;
   const { gossip } = fence.inspection;
   const { now, admission } = fence.context;
-  const { port } = own;
   if (pods === undefined || hasAddress === undefined || gossip === undefined) return undefined;
   // If another ring has gossiped with the app, it did so while the app had no fence. That ring therefore accepts
   // traffic in the form that the app itself sends. So send the pings and push/pulls below in that form too.
   const bare = () => unfencedConnection(fence, fence.app.transport() ?? 'native');
   return new Neighbours({
     ring: fence.config.cluster,
-    port,
+    port: own.port,
     pods,
     hasAddress,
     clock,
@@ -33,7 +32,7 @@ export function composeNeighbours(fence: FenceParts, { own }: FenceAdoption): Ne
     mayBeOurs: (address, sinceMs = Number.POSITIVE_INFINITY) =>
       admission().admits(address) || own.has(address) || fence.proofs.ownLabelMs(address) > sinceMs,
     respondsToName: async (member) => (await pingAs(bare(), member)).outcome === 'answered',
-    tableAt: (address) => pushPull({ ...bare(), readsInstances: true }, { address, port }, []),
+    tableAt: (address, port) => pushPull({ ...bare(), readsInstances: true }, { address, port }, []),
     onForeignMemberSeen({ name, address }) {
       gossip.lastMet = { name, address, atMs: now() };
     },

@@ -3,6 +3,7 @@
 import type { Clock } from '../../base/process/clock.ts';
 import type { DirectoryPod, PodDirectory } from '../../core/gossip/merge/pod-directory.ts';
 import type { Contact } from '../../core/gossip/open-joins.ts';
+import type { RingPorts } from '../../core/gossip/other-ports.ts';
 import type { AppModes, LearnedLabel } from '../../core/policy/learned-label.ts';
 import type { Stage } from '../../core/policy/stage.ts';
 import type { PushPullNode } from '../../core/protocol/messages.ts';
@@ -81,6 +82,8 @@ export interface FenceEnv {
   readonly foundRunning?: boolean;
   /** At a gateway: the UID of the app's pod. */
   readonly podUid?: string;
+  /** At a gateway: the gossip ports of the ring's other pods. They change while the fence runs. */
+  readonly ringPorts?: () => RingPorts;
   /**
    * The initial data for each fence of this app, keyed by ring name. For example, a new fence takes over the state of
    * its predecessor.

@@ -22,6 +22,7 @@ import type { FenceAdoption } from './adoption.ts';
 import { wireConnection } from './app-connection.ts';
 import { membersBehindNat } from './member-addresses.ts';
 import type { FenceParts } from './parts.ts';
+import { interceptedPorts } from './unfenced-ports.ts';
 
 export interface Repairs extends JoinRetries {
   /**
@@ -51,7 +52,7 @@ export function composeRepairs(fence: FenceParts, adoption: FenceAdoption, watch
   const { clock } = fence.env;
   const { gossip } = fence.inspection;
   if (gossip === undefined || fence.config.mode.kind !== 'transparent') return NO_REPAIRS;
-  const { admission, identity, machine, own } = adoption;
+  const { admission, identity, machine, own, portAt } = adoption;
   const { port } = own;
   const { openJoins } = gossip;
   for (const { address, atMs, transport } of fence.env.starts?.get(fence.config.cluster)?.openJoins ?? [])
@@ -59,7 +60,7 @@ export function composeRepairs(fence: FenceParts, adoption: FenceAdoption, watch
   const toApp: Send = (contact, rows) => fence.app.pushRows(contact, rows, rows.length === 0);
   const toPeer: Send = ({ address, transport }, rows) => {
     const how = wireConnection(fence, adoption, transport);
-    return pushPull({ ...how, readsInstances: rows.length === 0 }, { address, port }, rows);
+    return pushPull({ ...how, readsInstances: rows.length === 0 }, { address, port: portAt(address) }, rows);
   };
   const cutOffs = () => watch().all();
   const lostJoins = () => cutOffs().filter(({ cause }) => cause.code === 'join_lost');
@@ -73,6 +74,7 @@ export function composeRepairs(fence: FenceParts, adoption: FenceAdoption, watch
   };
   const lateJoins = createJoinRetries({
     port,
+    portAt,
     // The fence retries joins only with these addresses. At `observe` it must not affect the ring. So at that stage it
     // retries a join only if Ringfence is known to have blocked that join, for example while the stage was higher.
     listed: () => [
@@ -153,6 +155,7 @@ export function composeRepairs(fence: FenceParts, adoption: FenceAdoption, watch
       facts: () => factsWith((address) => admission.namedBy(address) !== undefined),
       clock,
       port,
+      portAt,
       isLocal: own.has,
       toPeer: (address, rows) => send(toPeer, address, rows),
       toApp: (rows) => send(toApp, gossip.appAddress() ?? first, rows),
@@ -207,7 +210,10 @@ function rejoinFactsOf(
         `that member's fence is at ${far.stage} and the local fence is at ${stage()}, so they would cut each other off; bring both fences within one stage of each other first`
       );
     },
-    async hasOwnershipProofSince({ name, address }, sinceMs) {
+    async hasOwnershipProofSince({ name, address, port }, sinceMs) {
+      // The proofs below concern the address. Gossip alone does not show that a port there belongs to this ring.
+      const ports = interceptedPorts(fence);
+      if (!ports.includes(port) && admission.listedPortAt(address, ports) !== port) return false;
       const roster = fence.ring.leader.fencesAt(address);
       const isGuarded = fencesOfRing(roster, fence.config).some((one) => one.member === name);
       const pingMs = fence.config.isLabelShared ? 0 : (gossip?.labelledPingMs(address) ?? 0);

@@ -4,15 +4,14 @@
  */
 
 import type { Clock } from '../../base/process/clock.ts';
-import { advertisedPortText, type Bypass } from '../../core/gossip/advertised-port.ts';
+import type { Bypass } from '../../core/gossip/advertised-port.ts';
 import type { PodDirectory } from '../../core/gossip/merge/pod-directory.ts';
-import { otherPortsText } from '../../core/gossip/other-ports.ts';
+import type { RingPorts } from '../../core/gossip/other-ports.ts';
 import type { PeerRecord, PeerTable } from '../../core/gossip/peers.ts';
 import type { Seals } from '../../core/gossip/seals.ts';
 import type { GossipView } from '../../core/gossip/view.ts';
 import type { KnownPods } from '../../core/policy/allowances.ts';
 import type { AppModes, LearnedLabel } from '../../core/policy/learned-label.ts';
-import { unfencedServicesNote } from '../../core/policy/ring-services.ts';
 import { STAGE_INDEX, type Stage } from '../../core/policy/stage.ts';
 import { formatEndpoint } from '../../core/protocol/address.ts';
 import { hexOf } from '../../core/protocol/codec/text.ts';
@@ -48,6 +47,7 @@ export interface FenceState {
     readonly foundRunning?: boolean;
     readonly podUid?: string;
     readonly podRecords?: KnownPods;
+    readonly ringPorts?: () => RingPorts;
   };
   /** Which frames carry the label: the configured label modes, combined with those learned from the app. */
   readonly labelModes: AppModes;
@@ -202,24 +202,6 @@ export function bypassOf({ config: { mode }, context, inspection }: PortFacts): 
   if (advertised === undefined || mode.kind !== 'listen') return undefined;
   const { listen } = mode;
   return { advertised, fence: isWildcard(listen.address) ? `port ${listen.port}` : formatEndpoint(listen) };
-}
-
-/**
- * Returns notes about the ports on which gossip bypasses the fence. Each note says how to fix the problem. The notes
- * cover the app's own port, and the ports of the members and Services that the app dials. Empty if there is no such
- * port.
- */
-export function otherPortsNote(fence: PortFacts): string[] {
-  const {
-    config: { mode },
-    context,
-    inspection,
-  } = fence;
-  const bypass = bypassOf(fence);
-  if (mode.kind !== 'transparent') return bypass === undefined ? [] : [advertisedPortText(bypass)];
-  const members = inspection.gossip?.onOtherPorts(context.now()) ?? [];
-  const services = unfencedServicesNote(context.admission().services, mode.port, mode.peerPorts);
-  return members.length > 0 ? [otherPortsText(members, mode.peerPorts), ...services] : services;
 }
 
 /** Whether the fence's mode supports `stage`. */

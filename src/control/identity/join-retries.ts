@@ -33,8 +33,10 @@ type Rows = readonly PushPullNode[];
 export interface JoinRetriesOptions {
   readonly clock: Clock;
   readonly joins: Pick<OpenJoins, 'all' | 'close' | 'renew'>;
-  /** The gossip port. */
+  /** The app's gossip port. */
   readonly port: number;
+  /** Returns the gossip port of the peer at the address. */
+  portAt(address: string): number;
   /**
    * Returns the addresses that DNS or the API server lists for the ring. Only joins with these addresses are retried. A
    * listed address may still belong to a pod outside the ring.
@@ -171,7 +173,7 @@ async function introduce(options: JoinRetriesOptions, join: OpenJoin, wereRowsSe
   const ofApp = ofPeer.outcome === 'table' ? await options.toApp(join, []) : ofPeer;
   if (ofPeer.outcome !== 'table' || ofApp.outcome !== 'table')
     return ofApp.outcome === 'encrypted' ? 'encrypted' : 'later';
-  const peer = senderRowOf(ofPeer.rows, options.port, (address) => address === join.address);
+  const peer = senderRowOf(ofPeer.rows, options.portAt(join.address), (address) => address === join.address);
   const app = senderRowOf(ofApp.rows, options.port, options.isLocal);
   if (peer === undefined || app === undefined) return 'later';
   if (!isOurs && peer.Name !== cutOff) return 'unproven';

@@ -86,7 +86,9 @@ export function watchMissingMembers(options: MissingMembersOptions): MissingMemb
     // address meanwhile. So for that long, put the old member's name in the ping. Any other member at the address then
     // ignores the ping.
     const mayBeRecycled = nowMs - entry.missingSinceMs < DNS_AGE_MS && guardedMember(row) === undefined;
-    const { address, port } = row;
+    const { address } = row;
+    // The last member at the address is gone, and its successor may use another port.
+    const port = row.listedPort ?? row.port;
     // Skip the ping if it would carry neither a name nor a label. The address may have been reassigned, and its new
     // owner would respond to such a ping, which would look like a split.
     if (mayBeRecycled && row.name === undefined && row.fence?.outcome !== 'fence' && !isLabelled()) return;

@@ -49,7 +49,7 @@ type Instance = Pick<KvInstance, 'id' | 'ip' | 'state' | 'latestTimestamp' | 'fi
 
 export interface NeighboursOptions {
   readonly ring: string;
-  /** The gossip port. */
+  /** The gossip port to try at an address at which gossip lists no member. */
   readonly port: number;
   readonly pods: PodDirectory;
   readonly clock: Clock;
@@ -60,7 +60,7 @@ export interface NeighboursOptions {
   mayBeOurs(address: string, sinceMs?: number): boolean;
   respondsToName(member: Tuple): Promise<boolean>;
   /** Reads the state of the member at the address, with a push/pull that lists no members. */
-  tableAt(address: string): Promise<PushPullAnswer>;
+  tableAt(address: string, port: number): Promise<PushPullAnswer>;
   /** Whether the gateway on the pod's node confirms that the pod has the address. */
   hasAddress(pod: DirectoryPod, address: string): Promise<boolean>;
   /** Called when the ring's gossip mentions a member that is proven to be foreign. */
@@ -177,13 +177,14 @@ export class Neighbours {
   }
 
   async #probe(neighbour: Neighbour, unexplained: Unexplained, budget: { tables: number }): Promise<void> {
-    const { port, respondsToName, tableAt, hasAddress, clock } = this.#options;
+    const { respondsToName, tableAt, hasAddress, clock } = this.#options;
     const { pod, address, names, sinceMs, backoff } = neighbour;
     const member = unexplained.members.findLast((one) => one.address === address && !names.has(one.name));
     const found = member !== undefined && (await respondsToName(member)) ? instanceIds(member.name) : [];
     if (found.length === 0 && unexplained.instances.some(({ ip }) => pod.addresses.some((one) => one.address === ip))) {
       if (budget.tables-- <= 0) return;
-      const table = await tableAt(address);
+      const port = unexplained.members.findLast((one) => one.address === address)?.port ?? this.#options.port;
+      const table = await tableAt(address, port);
       const { rows = [], instances = [] } = table.outcome === 'table' ? table : {};
       const name = senderRowOf(rows, port, (at) => at === address)?.Name;
       // Count only the instances that have sent a heartbeat since the pod got the address. The others may belong to the

@@ -39,8 +39,10 @@ type Rows = readonly PushPullNode[];
 
 export interface RejoinOptions {
   readonly clock: Clock;
-  /** The port on which the members gossip. */
+  /** The app's gossip port. */
   readonly port: number;
+  /** Returns the gossip port of the member that is expected at the address. */
+  portAt(address: string): number;
   /** The addresses at which the ring's other members are expected. */
   readonly addresses: readonly string[];
   /** Returns what is known now about which addresses are allowed and which ring each member belongs to. */
@@ -143,11 +145,13 @@ async function verifyMembers(
     .flatMap((table) => halfOf(table).members)
     .filter((one) => ownershipOf(one.name, one.address, one.port).is === 'own');
   const proven = new Set([...known, ...(app ? [tupleOf(app.Name, app)] : [])].map(tupleKey));
-  // Look for proof only for members on our gossip port. Our cluster label or one of our fences may be seen at an
-  // address, but a member on another port there could still belong to another ring.
+  // Look for proof only for the member that is expected at an address. Our cluster label or one of our fences may be
+  // seen at that address, but a member on another port there could still belong to another ring.
   let open = (halves.length === 0 ? [] : [here, ...halves])
     .flatMap((table) => halfOf(table).members)
-    .filter((one) => one.port === port && isAdmitted(one.address) && !vetoOf(ownershipOf(one.name, one.address)));
+    .filter(
+      (one) => isExpected(options, one) && isAdmitted(one.address) && !vetoOf(ownershipOf(one.name, one.address)),
+    );
   const isInTime = () => clock.now() - sinceMs < PROOF_WAIT_MS;
   while (open.length > 0 && isInTime()) {
     await inLanes(open, PROVEN_AT_ONCE, async (member) => {
@@ -171,7 +175,7 @@ async function join(
   proven: ReadonlySet<string>,
   endMs: number,
 ): Promise<Result> {
-  const { clock, port, toApp, toPeer } = options;
+  const { clock, toApp, toPeer } = options;
   const conflict = await options.stageConflict(contact);
   if (conflict !== undefined) return { outcome: 'refused', why: conflict };
   for (let tries = 0; ; tries++) {
@@ -185,7 +189,7 @@ async function join(
     const why = refusalOfRejoin(halfOf(here), halfOf(there), others, facts);
     if (why !== undefined && tries > 0) return failed(`the join was started, but now ${why}`);
     if (why !== undefined) return { outcome: 'refused', why };
-    if (senderRowOf(there.rows, port, (address) => address === contact) === undefined) {
+    if (senderRowOf(there.rows, options.portAt(contact), (address) => address === contact) === undefined) {
       return {
         outcome: 'refused',
         why: `the member list from ${contact} does not identify the member at that address`,
@@ -202,7 +206,7 @@ async function join(
     const accused = [
       ...forApp.map((row) => ({ row, accusingRows: accusations(here.rows, row) })),
       ...forPeer.map((row) => ({ row, accusingRows: accusations(there.rows, row) })),
-    ].filter(({ row, accusingRows }) => accusingRows.length > 0 && row.Port === port);
+    ].filter(({ row, accusingRows }) => accusingRows.length > 0 && isExpected(options, tupleOf(row.Name, row)));
     await inLanes(accused, READ_AT_ONCE, async ({ row, accusingRows }) => {
       const { address } = tupleOf(row.Name, row);
       if (clock.now() < endMs) await (options.isLocal(address) ? toApp(accusingRows) : toPeer(address, accusingRows));
@@ -210,6 +214,11 @@ async function join(
     await Promise.all([toPeer(contact, forPeer), toApp(forApp)]);
     await pause(clock);
   }
+}
+
+/** Whether `toApp` or `toPeer` reaches this member, and not another one at the same address. */
+function isExpected(options: RejoinOptions, { address, port }: Tuple): boolean {
+  return port === (options.isLocal(address) ? options.port : options.portAt(address));
 }
 
 /** Returns the alive members of `other` that are missing from `table`. */

@@ -132,8 +132,8 @@ interface LabelCheckOptions {
    * possible, or if our own frames carry no label.
    */
   round(): PingRound | undefined;
-  /** The gossip port to use for peers that gossip does not list. */
-  readonly port: number;
+  /** Returns the gossip port of the peer at the address. */
+  portAt(address: string): number;
   /** When the address last sent our label, or 0 if never. */
   ownLabelMs(address: string): number;
   now(): number;
@@ -148,7 +148,7 @@ export function createLabelCheck(options: LabelCheckOptions): (address: string) 
   return async (address) => {
     const round = options.round();
     const askedMs = options.now();
-    const answer = await round?.packet?.({ name: undefined, address, port: options.port });
+    const answer = await round?.packet?.({ name: undefined, address, port: options.portAt(address) });
     round?.close();
     if (answer?.outcome !== 'answered') return false;
     return answer.label === 'own' || options.ownLabelMs(address) >= askedMs;

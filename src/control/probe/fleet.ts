@@ -10,6 +10,7 @@ import { type IncomingMessage, request } from 'node:http';
 import { isDeepStrictEqual } from 'node:util';
 import type { Clock } from '../../base/process/clock.ts';
 import { groupBy } from '../../base/process/group-by.ts';
+import { PEER_PORTS_MAX } from '../../core/gossip/other-ports.ts';
 import { readPodRef } from '../../core/policy/allowances.ts';
 import { REJECT_REASONS, type RejectReason } from '../../core/policy/reason.ts';
 import { STAGES, type Stage } from '../../core/policy/stage.ts';
@@ -325,7 +326,14 @@ export function createFleet(options: FleetOptions): Fleet {
       const common = { atMs, ...(isBypassed && { isBypassed }) };
       if ('problem' in found) return { outcome: 'unknown', ...found, ...common };
       const { stage, starting } = found.fence;
-      return { outcome: 'fence', stage, starting, ...common, ...(isOutdated(answered, stage) && { isOutdated: true }) };
+      return {
+        outcome: 'fence',
+        stage,
+        starting,
+        ...common,
+        ...(found.fence.ports && { ports: found.fence.ports }),
+        ...(isOutdated(answered, stage) && { isOutdated: true }),
+      };
     },
     asked: (address) => answers.has(address),
     queryStages(addresses, onAnswer) {
@@ -440,6 +448,8 @@ export interface AnsweredFence {
    * the app.
    */
   readonly advertises?: string | undefined;
+  /** The destination ports that the fence intercepts. Gateways, listen mode and earlier releases omit them. */
+  readonly ports?: readonly number[] | undefined;
   readonly stage: Stage;
   /** Whether the fence does not know its stage yet. */
   readonly starting: boolean;
@@ -500,6 +510,7 @@ function readFence(value: unknown): AnsweredFence | undefined {
     podName,
     member,
     advertises,
+    ports,
     stage: named,
     starting,
     isAppAlone,
@@ -524,6 +535,7 @@ function readFence(value: unknown): AnsweredFence | undefined {
     ...(pod?.name !== undefined && { podNamespace: pod.namespace, podName: pod.name }),
     member,
     ...(typeof advertises === 'string' && advertises.length <= MEMBER_MAX_CHARS && { advertises }),
+    ...(isPortList(ports) && { ports }),
     stage,
     starting,
     ...(isAppAlone === true && { isAppAlone }),
@@ -538,6 +550,10 @@ function readRefusal(value: unknown): NonNullable<AnsweredFence['refusals']> {
   const reason = REJECT_REASONS.find((known) => known === named);
   const bytes = typeof address === 'string' ? parseAddress(address) : undefined;
   return reason && bytes ? [{ address: formatAddress(bytes), reason, isApp: isApp === true }] : [];
+}
+
+function isPortList(value: unknown): value is number[] {
+  return Array.isArray(value) && value.length <= PEER_PORTS_MAX + 1 && value.every(Number.isInteger);
 }
 
 function isHexLabel(value: unknown): value is string {

@@ -5,6 +5,7 @@
 
 import { wallAheadMs } from '../../base/process/clock.ts';
 import { groups } from '../../base/process/group-by.ts';
+import type { Tuple } from '../../core/gossip/gossip.ts';
 import { instanceIds } from '../../core/gossip/gossip.ts';
 import { hashRingRows } from '../../core/gossip/hash-ring-table.ts';
 import { isAliveOrSuspect } from '../../core/gossip/members.ts';
@@ -13,6 +14,7 @@ import { keysWithHeartbeats, unusedKeys } from '../../core/gossip/unused-keys.ts
 import { isHostLocal, type WrongAddress } from '../../core/gossip/wrong-addresses.ts';
 import { isWithinWindow, knowsMembers } from '../adoption/readiness/situation.ts';
 import type { FenceState } from '../fence/state.ts';
+import { type MissedPort, missedPortsOf } from '../fence/unfenced-ports.ts';
 import type { UnreachableMember } from '../identity/unreachable-members.ts';
 import { REJECTION_ROWS_MAX } from '../telemetry/recent-rejections.ts';
 import { isStale, type ListedHashRing, type ListedInstance, withoutMember } from './orphans.ts';
@@ -74,7 +76,8 @@ export interface HealthProblems {
    */
   readonly unmet: readonly string[];
   /** The members from which TCP connections arrive, but no UDP packets. */
-  readonly withoutDatagrams: readonly { readonly name: string; readonly address: string }[];
+  readonly withoutDatagrams: readonly Tuple[];
+  readonly missedPorts: readonly MissedPort[];
   readonly wrongAddresses: readonly WrongAddress[];
   readonly unreachable: readonly UnreachableMember[];
   readonly flapping: readonly FlappingMember[];
@@ -85,12 +88,15 @@ export function healthProblemsOf(fence: FenceState, nowMs: number): HealthProble
   const { gossip } = fence.inspection;
   const lost = new Set(gossip?.lostDatagrams.all(nowMs));
   const alive = lost.size === 0 ? [] : fence.adoption.evidence.evidence().filter(({ state }) => state === 'alive');
-  const withoutDatagrams = alive.flatMap(({ name = '', address }) => (lost.has(address) ? { name, address } : []));
+  const withoutDatagrams = alive.flatMap(({ name = '', address, port }) =>
+    lost.has(address) ? { name, address, port } : [],
+  );
   const wrong = gossip?.wrongAddresses.all(nowMs) ?? [];
   const lacksAcks = alive.length > 0 && withoutDatagrams.length === alive.length;
   return {
     unmet: fence.adoption.loneApp.unmet(),
     withoutDatagrams,
+    missedPorts: missedPortsOf(fence),
     wrongAddresses: [...ownWrongAddress(fence, wrong, lacksAcks), ...wrong],
     unreachable: fence.adoption.unreachable(),
     flapping: gossip?.suspicions.flapping(nowMs) ?? [],

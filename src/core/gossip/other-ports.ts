@@ -47,16 +47,60 @@ export class OtherPorts {
   }
 }
 
+/** The name is undefined if only DNS or the API server lists the member. */
+type MemberOnPort = Omit<Tuple, 'name'> & { readonly name: string | undefined };
+
 const NAMED_MAX = 3;
 /** The most ports that `transparent.peerPorts` accepts. */
 export const PEER_PORTS_MAX = 16;
+
+/** A gossip port of the ring's pods that a gateway cannot intercept in one pod. */
+export type RefusedPort =
+  | { readonly port: number; readonly cause: 'proxy_port' | 'app_port' | 'limit' }
+  | { readonly port: number; readonly cause: 'other_ring'; readonly otherRing: string };
+
+/** The gossip ports that a gateway has found on the ring's pods, other than those in the fence's settings. */
+export interface RingPorts {
+  readonly intercepted: readonly number[];
+  readonly refused: readonly RefusedPort[];
+}
+
+export const NO_RING_PORTS: RingPorts = { intercepted: [], refused: [] };
+
+/** Returns one escaped line about the refused ports, or an empty list if there are none. */
+export function refusedPortsNote(refused: readonly RefusedPort[]): string[] {
+  const [first] = refused;
+  if (first === undefined) return [];
+  const more = refused.length > 1 ? ` and ${refused.length - 1} more` : '';
+  const advice = first.cause === 'limit' ? 'Use fewer different gossip ports' : 'Move those pods to another port';
+  return [
+    `pods of this ring gossip on port ${first.port}${more}, which the fence cannot intercept: ${whyRefused(first)}. The app's connections to those pods do not get the ring's cluster label, so members can be cut off and rings can merge. ${advice}.`,
+  ];
+}
+
+function whyRefused(refused: RefusedPort): string {
+  switch (refused.cause) {
+    case 'other_ring':
+      return `this pod uses port ${refused.port} for the ring ${escapeText(refused.otherRing)}`;
+    case 'proxy_port':
+      return `a fence in this pod uses port ${refused.port} as its transparent.proxyPort`;
+    case 'app_port':
+      return `this pod declares port ${refused.port} for something other than gossip`;
+    case 'limit':
+      return `a fence intercepts at most ${PEER_PORTS_MAX} ports besides its own`;
+  }
+}
 
 /**
  * Returns one escaped line about `members`, which must not be empty. `peerPorts` are the ports that are already
  * configured.
  */
-export function otherPortsText(members: readonly Tuple[], peerPorts: readonly number[]): string {
-  const named = members.slice(0, NAMED_MAX).map((member) => `${escapeText(member.name)} ${formatEndpoint(member)}`);
+export function otherPortsText(members: readonly MemberOnPort[], peerPorts: readonly number[]): string {
+  const named = members
+    .slice(0, NAMED_MAX)
+    .map((member) =>
+      member.name === undefined ? formatEndpoint(member) : `${escapeText(member.name)} ${formatEndpoint(member)}`,
+    );
   const more = members.length > NAMED_MAX ? ` and ${members.length - NAMED_MAX} more` : '';
   const ports = [...new Set([...peerPorts, ...members.map(({ port }) => port)])].sort((a, b) => a - b);
   const advice =

@@ -18,6 +18,7 @@ const ACCUSERS_MAX = 8;
 export interface FlappingMember {
   readonly name: string;
   readonly address: string;
+  readonly port: number;
   /** How many suspicions the member has refuted. */
   readonly count: number;
   /** The times of the first and the last suspicion. */
@@ -100,7 +101,7 @@ export class Suspicions {
     const count = member.incarnation > series.incarnation ? series.count : series.count - 1;
     const isRepeated = count >= REPEATED_SUSPICIONS.count && lastMs - sinceMs >= REPEATED_SUSPICIONS.spanMs;
     if (!isRepeated || !(isAliveOrSuspect(member) || mayReturn)) return undefined;
-    return { name, address, count, sinceMs, lastMs, accusers: [...series.accusers].sort() };
+    return { name, address, port: member.port, count, sinceMs, lastMs, accusers: [...series.accusers].sort() };
   }
 }
 

@@ -210,6 +210,11 @@ export class FenceAdmission {
     return this.#resolver.listed();
   }
 
+  /** Returns the gossip port that a source lists for the address (`PortListing.gossipPortAt`). */
+  listedPortAt(address: string, knownPorts: readonly number[]): number | undefined {
+    return this.#resolver.listedPortAt(address, knownPorts);
+  }
+
   /** Returns the addresses that the DNS sources list. Returns the same array object until the addresses change. */
   listedByDns(): readonly string[] {
     return this.#resolver.listedByDns();

@@ -12,6 +12,7 @@ import { escapeText } from '../../core/protocol/codec/text.ts';
 import { DEFAULT_LOOKUP_TIMES, type LookupTimes } from '../config/lookup-times.ts';
 import { readSmallFile } from '../config/secrets/watched-files.ts';
 import { parseDnsName } from '../config/units.ts';
+import { type ListedEndpoint, PortListing } from './listed-ports.ts';
 import type { SourceAnswer } from './resolver.ts';
 
 /**
@@ -49,7 +50,7 @@ type Family = 'A' | 'AAAA';
 
 /** The result of a query: records, a name that exists but has no such records, NXDOMAIN, or a failure. */
 type Outcome<T> =
-  | { readonly is: 'found'; readonly value: T; readonly problem?: string | undefined }
+  | { readonly is: 'found'; readonly value: T; readonly problem?: string | undefined; readonly ports?: PortListing }
   | { readonly is: 'empty' }
   | { readonly is: 'absent' }
   | { readonly is: 'failed'; readonly why: string };
@@ -116,7 +117,8 @@ async function firstAnswer(
     const { candidate, hosts, isKnown, outcome } = early[i] ?? begin(next);
     const found = await Promise.race([outcome, overtaken]);
     if (found.is === 'found') {
-      return { answer: { addresses: found.value, problem: found.problem }, latest: { candidate, hosts } };
+      const { value: addresses, problem, ports } = found;
+      return { answer: { addresses, problem, ...(ports && { ports }) }, latest: { candidate, hosts } };
     }
     if (found.is === 'failed') failure ??= found.why;
     if (found.is === 'empty') isEmpty = true;
@@ -136,23 +138,28 @@ async function service(questions: Questions, name: string, before: Memory, after
   // A target of "." means that the service is not available (RFC 2782).
   const targets = [...new Set(listed.value.map((row) => row.name))].filter((target) => target !== '' && target !== '.');
   if (targets.length > TARGETS_MAX) return { is: 'failed', why: `more than ${TARGETS_MAX} targets` };
-  const addresses: string[] = [];
+  const addressesOf = new Map<string, readonly string[]>();
   let problem: string | undefined;
   for (let at = 0; at < targets.length; at += TARGETS_AT_ONCE) {
     const batch = targets.slice(at, at + TARGETS_AT_ONCE);
     const found = await Promise.all(batch.map((target) => host(questions, target, before, after)));
     found.forEach((outcome, i) => {
-      if (outcome.is === 'found') addresses.push(...outcome.value);
+      const target = batch[i] ?? '';
+      if (outcome.is === 'found') addressesOf.set(target, outcome.value);
       if (outcome.is === 'found') problem ??= outcome.problem;
       if (outcome.is !== 'failed') return;
       problem ??= outcome.why;
-      const kept = before.get(batch[i] ?? '');
+      const kept = before.get(target);
       if (kept === undefined) return;
-      after.set(batch[i] ?? '', kept);
-      addresses.push(...(kept.A ?? []), ...(kept.AAAA ?? []));
+      after.set(target, kept);
+      addressesOf.set(target, [...(kept.A ?? []), ...(kept.AAAA ?? [])]);
     });
   }
-  if (addresses.length > 0) return { is: 'found', value: addresses, problem };
+  const addresses = [...addressesOf.values()].flat();
+  const endpoints = listed.value.flatMap(({ name: target, port }) =>
+    (addressesOf.get(target) ?? []).map((address): ListedEndpoint => ({ address, port })),
+  );
+  if (addresses.length > 0) return { is: 'found', value: addresses, problem, ports: new PortListing(endpoints) };
   return problem === undefined ? { is: 'empty' } : { is: 'failed', why: problem };
 }
 

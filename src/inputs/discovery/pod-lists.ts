@@ -6,6 +6,7 @@ import { memoize } from '../../base/process/memoize.ts';
 import type { RingService } from '../../core/policy/ring-services.ts';
 import { DEFAULT_LOOKUP_TIMES, type LookupTimes } from '../config/lookup-times.ts';
 import type { Pod } from '../kubernetes/pod.ts';
+import { type ListedEndpoint, PortListing } from './listed-ports.ts';
 import type { SourceAnswer } from './resolver.ts';
 
 /** How long a look-up waits for the initial pod list before it fails. */
@@ -25,6 +26,8 @@ export interface RingMember {
    * if it listens on the gossip port. Only the gateway on the sibling's node can see whether it does.
    */
   readonly origin?: { readonly siblingOf?: unknown };
+  /** The pod's gossip ports, each with the name of its ring. */
+  readonly rings?: readonly { readonly cluster: string; readonly port: number }[] | undefined;
 }
 
 export interface PodLists {
@@ -64,6 +67,8 @@ interface RingPods {
    * allowlist, but it is normal for them to have no member.
    */
   readonly optional?: readonly string[];
+  /** Undefined if all pods gossip on the same port. */
+  readonly ports?: PortListing | undefined;
   /** When to stop waiting for pods that have no address yet. */
   readonly expectsUntilMs: number;
   /** The Services that route to the ring's pods. The array object stays the same until the Services change. */
@@ -97,12 +102,13 @@ export function createPodLists(clock: Clock): PodLists {
     const waitMs = rings === undefined ? FIRST_LIST_MS : times.podAddressMs;
     if (!canAnswer()) await waitUntil(canAnswer, waitMs, waiting, clock, signal);
     if (rings === undefined) throw new Error(failure?.problem ?? 'the API server has not listed the pods yet');
-    const { addresses, hosts, optional, services } = podsOf(ring);
+    const { addresses, hosts, optional, ports, services } = podsOf(ring);
     return {
       addresses,
       hosts,
       isExact: true,
       ...(optional && { optional }),
+      ...(ports && { ports }),
       ...(services && { services }),
       ...failure,
     };
@@ -125,7 +131,10 @@ export function createPodLists(clock: Clock): PodLists {
       rings = new Map(
         [...byRing].map(([ring, members]) => {
           const { unplaced, ...list } = listOf(members);
-          return [ring, { ...list, expectsUntilMs: Math.max(0, ...unplaced.map(untilMs)), services: servicesOf(ring) }];
+          const old = podsOf(ring, before);
+          const ports = old.addresses === list.addresses ? old.ports : portsOf(ring, members);
+          const expectsUntilMs = Math.max(0, ...unplaced.map(untilMs));
+          return [ring, { ...list, ports, expectsUntilMs, services: servicesOf(ring) }];
         }),
       );
       expected = stillExpected;
@@ -151,8 +160,21 @@ export function createPodLists(clock: Clock): PodLists {
 
 function differ(a: RingPods, b: RingPods): boolean {
   return (
-    a.addresses.join() !== b.addresses.join() || a.optional?.join() !== b.optional?.join() || a.services !== b.services
+    a.addresses.join() !== b.addresses.join() ||
+    a.optional?.join() !== b.optional?.join() ||
+    a.ports !== b.ports ||
+    a.services !== b.services
   );
+}
+
+function portsOf(ring: string, members: readonly RingMember[]): PortListing | undefined {
+  const endpoints: ListedEndpoint[] = [];
+  for (const { pod, rings = [] } of members) {
+    for (const { cluster, port } of rings) {
+      if (cluster === ring) for (const address of pod.addresses) endpoints.push({ address, port });
+    }
+  }
+  return endpoints.every(({ port }) => port === endpoints[0]?.port) ? undefined : new PortListing(endpoints);
 }
 
 const listOf = memoize((members: readonly RingMember[]) => {

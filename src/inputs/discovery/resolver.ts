@@ -8,6 +8,7 @@ import type { Clock } from '../../base/process/clock.ts';
 import { canonicalAddress } from '../../core/policy/admission.ts';
 import type { RingService } from '../../core/policy/ring-services.ts';
 import { type Source, sourceText } from '../../core/policy/source.ts';
+import type { PortListing } from './listed-ports.ts';
 
 /**
  * The resolver looks up all sources together, in rounds. This is the minimum interval between the starts of two rounds.
@@ -64,6 +65,8 @@ export interface SourceAnswer {
    * member as missing there.
    */
   readonly optional?: readonly string[];
+  /** The ports at these addresses, if the source has any: an SRV name, or pods that declare their ports. */
+  readonly ports?: PortListing | undefined;
   /** The Services that route to these addresses. The array object stays the same until the Services change. */
   readonly services?: readonly RingService[];
 }
@@ -174,6 +177,15 @@ export class SourceResolver {
    */
   services(): readonly RingService[] | undefined {
     return this.#states.find(({ services }) => services !== undefined)?.services;
+  }
+
+  /** Returns the gossip port that a source lists for the address (`PortListing.gossipPortAt`). */
+  listedPortAt(address: string, knownPorts: readonly number[]): number | undefined {
+    for (const { ports } of this.#states) {
+      const port = ports?.gossipPortAt(address, knownPorts);
+      if (port !== undefined) return port;
+    }
+    return undefined;
   }
 
   /** Whether every source answered at least once. */
@@ -337,6 +349,7 @@ export class SourceResolver {
       isExact = false,
       hosts = [],
       optional = [],
+      ports,
       services,
       asOfMs,
     }: SourceAnswer,
@@ -355,6 +368,7 @@ export class SourceResolver {
     }
     state.hosts = hosts;
     state.optional = optional;
+    state.ports = ports;
     const hasOtherServices = state.services !== services;
     state.services = services;
     const before = new Set(this.#listed);
@@ -442,6 +456,8 @@ class SourceState {
   hosts: readonly (readonly string[])[] = [];
   /** The addresses in the last successful answer that may or may not have a member. */
   optional: readonly string[] = [];
+  /** The ports in the last successful answer. */
+  ports: PortListing | undefined;
   /** The Services in the last successful answer. */
   services: readonly RingService[] | undefined;
   /** The time of the last successful answer, or 0 until the source has answered. */

@@ -6,6 +6,7 @@
 import type { Clock } from '../../base/process/clock.ts';
 import { sourceText } from '../../core/policy/source.ts';
 import type { Fault } from '../../proxy/contract.ts';
+import { likelyGossipPorts } from '../kubernetes/gossip-ports.ts';
 import { openSelection, type PodSelection, selectionText } from '../kubernetes/pod-selection.ts';
 import { createPodWatch, type PodWatch } from '../kubernetes/pod-watch.ts';
 import { createPodLists, type WatchedPods } from './pod-lists.ts';
@@ -42,7 +43,11 @@ export function watchSelectedPods(
     if (watch?.synced() !== true) return;
     // The addresses of a finished pod may belong to another pod by now.
     const running = watch.pods().filter(({ finished }) => !finished);
-    lists.take(new Map([[cluster, running.map((pod) => ({ pod }))]]));
+    const members = running.map((pod) => ({
+      pod,
+      rings: likelyGossipPorts(pod).map(({ port }) => ({ cluster, port })),
+    }));
+    lists.take(new Map([[cluster, members]]));
     if (running.length === 0 && !wasEmpty) report('pods_empty', `${NO_POD}, so no pod is allowed`);
     wasEmpty = running.length === 0;
     onChange();

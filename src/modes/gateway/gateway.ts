@@ -30,8 +30,10 @@ import {
 } from './pod-reconciler.ts';
 import { readRingLabels, withoutLabels } from './ring-labels.ts';
 import { RingLimits } from './ring-limits.ts';
+import { listPorts } from './ring-ports.ts';
 import { selectPods } from './selection.ts';
 import { findRingServices } from './services.ts';
+import { withSiblingPorts } from './sibling-ports.ts';
 
 export interface GatewayOptions extends PodReconcilerOptions {
   /** Returns the current settings. Each reload produces a new object, so callers can detect a reload with `===`. */
@@ -147,12 +149,9 @@ export function createGateway(options: GatewayOptions): Gateway {
       (pod, origin) => {
         const namespaceAnnotations = annotations.get(pod.namespace) ?? NO_ANNOTATIONS;
         const olderGateway = otherGateways?.ofEarlierRevision;
-        return planMember(
-          { pod, origin, namespaceAnnotations, olderGateway },
-          specs,
-          options,
-          membersByUid.get(pod.uid),
-        );
+        const known = membersByUid.get(pod.uid);
+        const facts = { pod, origin: withSiblingPorts(pod, origin, known?.origin), namespaceAnnotations, olderGateway };
+        return planMember(facts, specs, options, known);
       },
       { appNamings, otherGateways, ringNames },
     );
@@ -190,11 +189,12 @@ export function createGateway(options: GatewayOptions): Gateway {
     for (const [uid, one] of localMembers) {
       const reconciler = reconcilers.get(uid) ?? new PodReconciler(options, shared, () => reconcilers.delete(uid));
       reconcilers.set(uid, reconciler);
-      reconciler.setPlan(one);
+      reconciler.setPlan(one, listPorts(one.pod, one.rings, byRing.all));
     }
     if (options.previousPods !== undefined)
       leftovers ??= removeLeftovers(options.previousPods, all().map(netnsToGuard), options);
     shared.reconcileAll();
+    for (const reconciler of reconcilers.values()) reconciler.updateRules();
   };
 
   const refresh = () => {
@@ -210,7 +210,7 @@ export function createGateway(options: GatewayOptions): Gateway {
     for (const [uid, reconciler] of reconcilers) {
       const one = membersByUid.get(uid);
       if (one !== undefined && reconciler.checkPorts(one)) refresh();
-      reconciler.reinstallRules();
+      reconciler.updateRules();
     }
     const fenced = [...reconcilers].flatMap(([uid, { desired, fences }]) => {
       const one = membersByUid.get(uid);

@@ -6,13 +6,16 @@
 import { Backoff } from '../../base/process/backoff.ts';
 import { oneLine } from '../../base/process/exit.ts';
 import { VERSION } from '../../base/process/version.ts';
+import { knowsMembers } from '../../control/adoption/readiness/situation.ts';
 import { Fence } from '../../control/fence/fence.ts';
 import type { FenceEnv } from '../../control/fence/parts.ts';
+import { interceptedPorts } from '../../control/fence/unfenced-ports.ts';
 import type { Rings } from '../../control/ring/rings.ts';
 import type { Log } from '../../control/telemetry/log/log.ts';
 import type { FenceConfig, TransparentMode } from '../../inputs/config/resolve.ts';
 import { StartError } from '../../proxy/contract.ts';
 import { PROBE_EVERY_MS } from '../../proxy/transparent/kernel/port-watch-rules.ts';
+import type { RingPortsByFence } from '../../proxy/transparent/kernel/ring-ports.ts';
 import type { FencePorts, InterceptOptions } from '../../proxy/transparent/kernel/rules.ts';
 import type { Family } from '../../proxy/transparent/syscalls.ts';
 import type { WriteToken } from '../../report/admin/auth.ts';
@@ -20,6 +23,8 @@ import type { AdminServer } from '../../report/admin/server.ts';
 import type { ProcessState } from '../../report/admin/state.ts';
 import { startFence } from '../run/process.ts';
 import type { PodKernel, PortInterceptionWatch } from './node/pod-kernel.ts';
+import { RingPortTracker } from './ring-port-tracker.ts';
+import type { ListedPorts } from './ring-ports.ts';
 import { hasRingReached, isObserving, type RulesWatch, testFenceRules, watchRules } from './rules-watch.ts';
 import { deferStartLog } from './start-log.ts';
 
@@ -36,6 +41,8 @@ const OWNER = { fence: 'ringfence-gateway' };
  */
 const REINSTALL_INTERVAL_MS = 30_000;
 const REINSTALL_INTERVAL_MAX_MS = 3_600_000;
+/** The delay before a failed change of the ring ports is retried. */
+const RING_PORTS_RETRY_MS = 5_000;
 
 export interface GuardEnv extends Omit<FenceEnv, 'network'> {
   readonly rings: Rings<Fence>;
@@ -64,6 +71,8 @@ export interface GuardEnv extends Omit<FenceEnv, 'network'> {
    * both IPv4 and IPv6.
    */
   readonly families?: readonly Family[];
+  /** Returns the current gossip ports of the pod's rings. */
+  listedPorts?(): ListedPorts;
 }
 
 export interface Guard {
@@ -79,11 +88,12 @@ export interface Guard {
    */
   isOutdated(): boolean;
   /**
-   * Reinstalls the nftables rules if they lack the kernel fallback, which handles gossip while a fence is down. This
-   * can happen during an upgrade, when a gateway of an earlier Ringfence release replaces the rules with its own. Does
-   * nothing while a previous call is running. Rejects with a StartError.
+   * Updates the nftables rules if the ring ports (ring-ports.ts) have changed, or if the rules lack the kernel
+   * fallback. The latter can happen during an upgrade, when a gateway of an earlier Ringfence release replaces the
+   * rules with its own. The fences keep running. Does nothing while a previous call is running. Rejects with a
+   * StartError.
    */
-  reinstallRules(): Promise<void>;
+  updateRules(): Promise<void>;
   /**
    * Returns an error if the nftables rules block gossip while the fences are at `observe`. The caller must then remove
    * the rules.
@@ -112,7 +122,7 @@ export async function guardPod(kernel: PodKernel, configs: readonly FenceConfig[
   let peerApi: AdminServer | undefined;
   let watch: RulesWatch | undefined;
   /**
-   * The reinstallation of the pod's nftables rules, while one is in progress. It must finish before the rules are
+   * The update of the pod's nftables rules, while one is in progress. It must finish before the rules are
    * removed or the descriptor of the network namespace is closed.
    */
   let pendingRuleChange: Promise<void> | undefined;
@@ -131,19 +141,44 @@ export async function guardPod(kernel: PodKernel, configs: readonly FenceConfig[
   };
   let reinstallAtMs = 0;
   const reinstallBackoff = new Backoff(REINSTALL_INTERVAL_MS, REINSTALL_INTERVAL_MAX_MS);
-  const install = async () => {
-    reinstallAtMs = env.clock.now() + reinstallBackoff.next();
-    const { limit } = await kernel.installRules(rulesFor(fences));
+  const ringPorts = new RingPortTracker(configs);
+  let ringPortsRetryAtMs = 0;
+  const planRingPorts = () => {
+    const listed = env.listedPorts?.();
+    if (listed !== undefined) ringPorts.update(listed, (ring, port) => mayHaveUsedPort(fences, ring, port));
+  };
+  const install = async ({ keepsRingPorts = false } = {}) => {
+    const planned = ringPorts.planned();
+    const result = await kernel.installRules({ ...rulesFor(fences, planned), keepsRingPorts });
+    ringPorts.recordInstalled(result.ringPorts ?? planned);
+    const { limit } = result;
     if (limit !== undefined) warnOnce(env.log, `in some pods ${oneLine(limit)}`);
   };
-  const reinstallRules = async () => {
-    const hasKernelFallback = fences.every(({ path }) => path.hasHold?.());
-    if (hasKernelFallback) reinstallBackoff.reset();
-    if (hasKernelFallback || isStopped || pendingRuleChange !== undefined || env.clock.now() < reinstallAtMs) return;
+  const changeRingPorts = async () => {
+    try {
+      await install();
+    } catch (error) {
+      ringPortsRetryAtMs = env.clock.now() + RING_PORTS_RETRY_MS;
+      throw error;
+    }
+    for (const fence of fences) logRingPorts(fence);
+  };
+  const restoreKernelFallback = async () => {
     // Do not replace the nftables rules while a second gateway also fences this pod. That gateway may be an older
     // release that is taking over in a rollback, and it needs its own rules.
-    pendingRuleChange = hasSecondGateway(fences).then((isShared) => (isShared ? undefined : install()));
-    await pendingRuleChange.finally(() => {
+    if (await hasSecondGateway(fences)) return;
+    reinstallAtMs = env.clock.now() + reinstallBackoff.next();
+    await install();
+  };
+  const updateRules = async () => {
+    const hasKernelFallback = fences.every(({ path }) => path.hasHold?.());
+    if (hasKernelFallback) reinstallBackoff.reset();
+    if (isIntercepted || isStopped || pendingRuleChange !== undefined) return;
+    planRingPorts();
+    const nowMs = env.clock.now();
+    if (ringPorts.hasChanges() && nowMs >= ringPortsRetryAtMs) pendingRuleChange = changeRingPorts();
+    else if (!hasKernelFallback && nowMs >= reinstallAtMs) pendingRuleChange = restoreKernelFallback();
+    await pendingRuleChange?.finally(() => {
       pendingRuleChange = undefined;
     });
   };
@@ -152,15 +187,23 @@ export async function guardPod(kernel: PodKernel, configs: readonly FenceConfig[
     if (!env.wasRefusedByKernel) startLog.flush();
     const fenceEnv = { ...env, sink: startLog.sink, network: kernel.network };
     for (const config of configs) {
-      const fence = await Fence.create(config, env.rings.of(config), fenceEnv);
+      const { port } = portsOf(config);
+      const fence = await Fence.create(config, env.rings.of(config), {
+        ...fenceEnv,
+        ringPorts: () => ringPorts.of(port),
+      });
       fences.push(fence);
       await startFence(fence, startLog.log);
       env.onStarted?.(fence);
     }
     if (env.needsRuleTest && isObserving(fences)) await testRules(kernel, fences, families, portWatch);
     // The rules are installed last, so that the sockets are already open when gossip is redirected to them.
-    await install();
+    reinstallAtMs = env.clock.now() + reinstallBackoff.next();
+    planRingPorts();
+    await install({ keepsRingPorts: true });
+    ringPorts.keepInstalled();
     startLog.flush();
+    for (const fence of fences) if (fence.env.ringPorts?.().intercepted.length) logRingPorts(fence);
     peerApi = await startPeerApi(kernel, fences, env);
     watch = watchRules(fences, families, env.clock, env.log);
   };
@@ -180,7 +223,7 @@ export async function guardPod(kernel: PodKernel, configs: readonly FenceConfig[
       probeAtMs = env.clock.now() + PROBE_EVERY_MS;
       return (portWatch.isTaken() === true) !== isIntercepted;
     },
-    reinstallRules,
+    updateRules,
     blockingError() {
       const why = watch?.whyBroken();
       return why === undefined ? undefined : blockedError(why);
@@ -223,6 +266,20 @@ async function testRules(
   // rules were in that table too. In that case, return normally, so that the caller installs the real rules in their
   // place.
   if (!(await hasSecondGateway(fences))) throw blockedError(why);
+}
+
+/** Whether a member of the ring may have gossiped on `port`. True unless the ring's fence has evidence against that. */
+function mayHaveUsedPort(fences: readonly Fence[], ring: string, port: number): boolean {
+  return fences.some(({ config, adoption, inspection, context }) => {
+    if (config.cluster !== ring || adoption.unusedPort.isUnused()) return false;
+    if (inspection.gossip === undefined || !knowsMembers(adoption.evidence.situation())) return true;
+    return inspection.gossip.members(context.now()).some((member) => member.port === port);
+  });
+}
+
+function logRingPorts(fence: Fence): void {
+  const ports = interceptedPorts(fence);
+  fence.log('info', `intercepting gossip to port${ports.length === 1 ? '' : 's'} ${ports.join(', ')}`);
 }
 
 async function hasSecondGateway(fences: readonly Fence[]): Promise<boolean> {
@@ -299,8 +356,11 @@ function portsOf({ mode, streams }: FenceConfig): FencePorts {
   return { ...OWNER, port, peerPorts, proxyPort, whenDown, ringTag: streams.ringTag };
 }
 
-function rulesFor(fences: readonly Fence[]): InterceptOptions {
-  const ports = fences.map((fence) => ({ ...portsOf(fence.config), isObserving: isObserving([fence]) }));
+function rulesFor(fences: readonly Fence[], ringPorts: RingPortsByFence = new Map()): InterceptOptions {
+  const ports = fences.map((fence): FencePorts => {
+    const own = portsOf(fence.config);
+    return { ...own, ringPorts: ringPorts.get(own.port) ?? [], isObserving: isObserving([fence]) };
+  });
   const uid = (fences[0]?.config.mode as TransparentMode | undefined)?.uid ?? 0;
   return { fences: ports, uid, marksSockets: true };
 }

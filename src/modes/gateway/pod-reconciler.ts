@@ -27,6 +27,7 @@ import type { NetworkNamespaces } from './node/network-namespaces.ts';
 import type { NodeAddresses } from './node/node-addresses.ts';
 import { hasStaleAddress, netnsPathOf, type Placement } from './placement.ts';
 import type { PodFacts, PodPlan } from './plan.ts';
+import type { ListedPorts } from './ring-ports.ts';
 import { familyOf, gossipFamilies } from './rules-watch.ts';
 
 /** How often each pod is reconciled: its nftables rules are checked, and failed attempts to fence it are retried. */
@@ -99,6 +100,8 @@ export interface GuardStartContext {
   readonly families: readonly Family[];
   /** The facts that each fence needs to choose its initial stage, keyed by ring name. */
   readonly starts: ReadonlyMap<string, FenceStart>;
+  /** Returns the current gossip ports of the pod's rings. */
+  listedPorts(): ListedPorts;
 }
 
 /** A pod of this node, as the status shows it. */
@@ -146,6 +149,7 @@ export class PodReconciler {
   /** Undefined if the pod is gone or no longer selected. */
   #desired: DesiredState | undefined;
   #ports: AppPorts | undefined;
+  #listedPorts: ListedPorts = { byRing: new Map(), appPorts: [] };
   #guard: (Guard & Placement & { readonly fixedSettings: string }) | undefined;
   /**
    * The network namespace in which this pod's fences are opening, running or closing. No other pod's fences may open
@@ -211,7 +215,7 @@ export class PodReconciler {
   }
 
   /** Stores the pod's latest plan, which `reconcile` then applies. */
-  setPlan(one: PlannedPod): void {
+  setPlan(one: PlannedPod, listedPorts: ListedPorts): void {
     const { clock, namespaces, appNamings, listens } = this.#options;
     const file = netnsPathOf(one.pod, this.#guard, namespaces);
     // A failure in the previous namespace is irrelevant to the new one, so retry immediately.
@@ -222,6 +226,7 @@ export class PodReconciler {
     const settings = this.#desired?.plan === plan ? this.#desired.settings : JSON.stringify(configsOf(plan));
     this.#desired = { pod: one.pod, plan, file, settings, isNonMemberSibling: this.#ports.isNonMemberSibling(one) };
     this.#isTerminating = one.pod.leaving;
+    this.#listedPorts = listedPorts;
   }
 
   clearPlan(): void {
@@ -233,10 +238,10 @@ export class PodReconciler {
     return this.#ports?.check(one, this.fences, this.#options.clock.now()) ?? false;
   }
 
-  reinstallRules(): void {
+  updateRules(): void {
     const { log } = this.#options;
     this.#guard
-      ?.reinstallRules()
+      ?.updateRules()
       .catch((error: Error) => log.warn({}, `cannot update the nftables rules: ${oneLine(error.message)}`));
   }
 
@@ -398,6 +403,7 @@ export class PodReconciler {
         wasRefusedByKernel: this.#kernelProblem !== undefined,
         families,
         starts,
+        listedPorts: () => this.#listedPorts,
       };
       const guard = await this.#options.guard(file, configs, startContext);
       if (this.#node.isStopped) return await (this.#node.isRetired ? guard.removeRulesAndStop() : guard.stop());

@@ -19,6 +19,7 @@ import {
   readyToAdvance,
   wantedLabelOf,
 } from '../../control/fence/state.ts';
+import { fixedPortsOf } from '../../control/fence/unfenced-ports.ts';
 import { REFUSALS_MAX } from '../../control/probe/fleet.ts';
 import { classifiedMembers } from '../../control/ring/members.ts';
 import { sourceText } from '../../core/policy/source.ts';
@@ -79,6 +80,7 @@ function briefOf(fence: FenceState) {
   const { machine } = adoption;
   const { clock } = fence.env;
   const wantedLabel = wantedLabelOf(fence);
+  const ports = fixedPortsOf(fence);
   const refusals = adoption
     .cutOffs()
     .flatMap(({ cause, address, isApp }) =>
@@ -95,6 +97,7 @@ function briefOf(fence: FenceState) {
     ...podFieldsOf(fence),
     member: inspection.gossip?.app() ?? null,
     ...natEndpointOf(fence),
+    ...(ports !== undefined && { ports }),
     stage: machine.stage(),
     origin: machine.origin(),
     since: time(clock, machine.sinceMs()),

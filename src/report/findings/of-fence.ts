@@ -5,7 +5,8 @@ import type { Marks } from '../../control/adoption/readiness/marks.ts';
 import { isForeignMember } from '../../control/adoption/readiness/ownership.ts';
 import { whoText } from '../../control/adoption/readiness/texts.ts';
 import { mergeAlarmsOf } from '../../control/fence/merge-findings.ts';
-import { type FenceState, guardsOutbound, otherPortsNote } from '../../control/fence/state.ts';
+import { type FenceState, guardsOutbound } from '../../control/fence/state.ts';
+import { interceptedPorts, missedPortsOf, otherPortsNote } from '../../control/fence/unfenced-ports.ts';
 import { hasWrongAppKey } from '../../control/ring/deviations.ts';
 import type { GatewayState } from '../../control/telemetry/gateway-state.ts';
 import { peerTextOf } from '../../control/telemetry/peer-text.ts';
@@ -133,24 +134,26 @@ function halfLabelled({ adoption }: FenceState): Finding | false {
  * Reports allowlisted addresses that may be our members, but are being rejected because their frames have no cluster
  * label.
  */
-function keptOut({ adoption, inspection, config: { mode } }: FenceState): Candidates {
+function keptOut(fence: FenceState): Candidates {
+  const { adoption, inspection, config } = fence;
   const { nowMs } = adoption.evidence.situation();
   // If the app's connections to a member bypass the fence, that member does not count as blocked.
   const unfenced = new Set(inspection.gossip?.onOtherPorts(nowMs).map(({ address }) => address));
+  // Another finding gives the cause if a member's connections bypass its own fence.
+  for (const { peerAddress } of missedPortsOf(fence)) unfenced.add(peerAddress);
   // The fence did not reject unlabelled frames before it changed to `enforce`, so ignore frames from before that
   // change.
   const rows = ownMembers(adoption).filter(
     ({ unlabelled, address }) =>
       unlabelled !== undefined && unlabelled.lastMs >= adoption.machine.sinceMs() && !unfenced.has(address),
   );
-  // If gossip lists no member at an address, the fence does not know which gossip port that address uses.
-  const hasUnnamed = rows.some(({ name }) => name === undefined);
+  const hasUnknownPort = rows.some(({ name, listedPort }) => name === undefined && listedPort === undefined);
   return [
     ...firstPeers(rows, (row, more) => {
       const { count = 0, sinceMs = nowMs } = row.unlabelled ?? {};
       return found('kept_out', { who: whoText(row), frames: count, spanMs: nowMs - sinceMs, more }, row.address);
     }),
-    hasUnnamed && mode.kind === 'transparent' && found('other_ports_open', [mode.port, ...mode.peerPorts]),
+    hasUnknownPort && config.mode.kind === 'transparent' && found('other_ports_open', interceptedPorts(fence)),
   ];
 }
 

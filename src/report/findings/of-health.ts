@@ -1,4 +1,5 @@
 /** The findings about a ring's own health: problems that it would also have without fences. */
+import type { MissedPort } from '../../control/fence/unfenced-ports.ts';
 import type { Orphan } from '../../control/ring/health-problems.ts';
 import { gracePeriodS, percentEncoded } from '../../control/ring/orphans.ts';
 import { pagesOf } from '../../core/gossip/hash-ring-table.ts';
@@ -25,11 +26,13 @@ export function healthFindings(reading: RingReading): (Finding | false)[] {
   const misaddressed = new Set(wrongAddressesIn(reading).map(({ name }) => name));
   // Do not report suspected foreign members as unreachable, because they are not meant to be reachable.
   const suspects = reading.warnings.flatMap(({ kind, name }) => (kind === 'member' ? name : []));
+  // A member whose fence rejects its peers' pings also looks as if it were flapping.
+  const rejecting = missedPortsIn(reading).map(({ receiver }) => receiver);
   // A member that advertises a wrong address also loses UDP acks, and its hash ring instance looks orphaned. So the
   // findings for those symptoms are suppressed while any member has a wrong address.
   return [
     ...addressFindings(reading),
-    ...reachabilityFindings(reading, new Set([...misaddressed, ...suspects])),
+    ...reachabilityFindings(reading, new Set([...misaddressed, ...suspects, ...rejecting])),
     ...(misaddressed.size > 0 ? [] : otherFindings(reading)),
   ];
 }
@@ -56,15 +59,33 @@ function blockedUdp(reading: RingReading): Finding | false {
     ({ isAppUp, healthProblems }) => isAppUp !== false && healthProblems.withoutDatagrams.length > 0,
   );
   if (fences.length === 0) return false;
+  const members = fences.flatMap(({ healthProblems }) => healthProblems.withoutDatagrams);
   return found('udp_blocked', {
     ring: reading.cluster,
     from: fences.map(({ app, config }) => escapeText(app ?? config.name)).sort(),
-    who: whoAt(
-      reading,
-      fences.flatMap(({ healthProblems }) => healthProblems.withoutDatagrams),
-    ),
-    port: reading.lowest.port,
+    who: whoAt(reading, members),
+    ports: portsOf([...fences, ...members]),
   });
+}
+
+/** Reports fences that do not intercept the port of another member. The fences at both ends report this. */
+export function missedPortsFinding(reading: RingReading): Finding | false {
+  const missed = missedPortsIn(reading);
+  if (missed.length === 0) return false;
+  return found('peer_port_not_fenced', {
+    ring: reading.cluster,
+    senders: missed.map(({ sender }) => escapeText(sender)).sort(),
+    receivers: missed.map(({ receiver }) => escapeText(receiver)).sort(),
+    ports: portsOf(missed),
+  });
+}
+
+function missedPortsIn({ fences }: RingReading): readonly MissedPort[] {
+  return fences.flatMap(({ healthProblems }) => healthProblems.missedPorts);
+}
+
+function portsOf(rows: readonly { readonly port: number }[]): readonly number[] {
+  return [...new Set(rows.map(({ port }) => port))].sort((a, b) => a - b);
 }
 
 /**

@@ -88,7 +88,7 @@ function flappingFinding(reading: RingReading, reports: readonly FlappingMember[
     count: worst[0].count,
     accusers: worst.flatMap(({ accusers }) => accusers.map((name) => escapeText(name))).sort(),
     since: since(reading, worst),
-    port: reading.lowest.port,
+    port: worst[0].port,
   };
   return found('member_flapping', facts, nameList(facts.who.toSorted()));
 }

@@ -6,7 +6,7 @@ import { escapeText } from '../../core/protocol/codec/text.ts';
 import { type Finding, found, ranked } from './finding.ts';
 import { natFinding, unexplainedSplit } from './of-addresses.ts';
 import { cutOffFacts } from './of-cut-off.ts';
-import { healthFindings } from './of-health.ts';
+import { healthFindings, missedPortsFinding } from './of-health.ts';
 import { clustersOf, clustersOfInstances, foreignMembersIn, type RingReading, whoAt } from './reading.ts';
 
 /**
@@ -34,6 +34,7 @@ export function gossipFindings(reading: RingReading): Finding[] {
     doubt === undefined ? split(reading) : found('several_rings', { ring, why: doubt }),
     bypassed(reading),
     ...otherKeys(reading),
+    missedPortsFinding(reading),
     // A cut-off member can cause the same symptoms as any health problem, so suppress the health findings while a
     // member is cut off.
     ...(cutOff.length > 0 ? [] : healthFindings(reading)),

@@ -9,7 +9,17 @@ import type { VetoedJoin } from '../../control/identity/join-retries.ts';
 import type { Stage } from '../../core/policy/stage.ts';
 import { escapeText, shellWord } from '../../core/protocol/codec/text.ts';
 import type { FindingAlert, FindingRow, Headline } from './row.ts';
-import { asSentence, figure, healthyAt, nameList, sentences, shortName, some, withFullStop } from './words.ts';
+import {
+  asSentence,
+  figure,
+  healthyAt,
+  nameList,
+  portList,
+  sentences,
+  shortName,
+  some,
+  withFullStop,
+} from './words.ts';
 
 type Names = readonly string[];
 
@@ -151,7 +161,7 @@ const ROWS = {
     verdict: 'unsure',
     alert: alert('PortNotFenced', 'warning'),
     summary:
-      'Gossip bypasses the fence, because the app advertises its own port (listen mode), or runs as a user whose connections are not intercepted (transparent mode).',
+      'Gossip bypasses the fence, because the app advertises its own port (listen mode), or runs as the wrong user (transparent mode).',
     remedy:
       "In listen mode, configure the app to advertise the fence's port. On a host, set `transparent.host.user` to the app's user. Never run the app with the fence's uid.",
     hasOwnPlace: true,
@@ -261,6 +271,24 @@ const ROWS = {
       short: some(new Set(who).size, 'dead instance'),
     }),
   },
+  peer_port_not_fenced: {
+    level: 'problem',
+    verdict: 'unsure',
+    alert: alert('PortNotFenced', 'warning'),
+    summary: "Connections to a member's port bypass the sender's fence.",
+    remedy: "Add the port to the sender's `transparent.peerPorts`.",
+    object: { reason: 'PortNotFenced', effect: 'unready', hasEvent: true },
+    say: ({
+      ring,
+      senders,
+      receivers,
+      ports,
+    }: InRing<{ senders: Names; receivers: Names; ports: readonly number[] }>) => ({
+      head: `Not all fences of ${ring} intercept ${portList(ports)}`,
+      text: `Connections from ${nameList(senders)} to ${nameList(receivers)} bypass the sender's fence, so they carry no cluster label. At enforce the receiver rejects them, and may be declared dead. Add ${portList(ports)} to transparent.peerPorts on ${nameList(senders)}, reinstall the nftables rules and restart the fence, or give all members the same fixed port.`,
+      short: 'peer port not fenced',
+    }),
+  },
   udp_blocked: {
     level: 'problem',
     verdict: 'unsure',
@@ -268,9 +296,9 @@ const ROWS = {
     summary: 'UDP between members is blocked while TCP works, so updates spread only with the next push/pull.',
     remedy: 'Open the gossip port for UDP in both directions, in firewalls, security groups and NetworkPolicies.',
     object: { reason: 'UdpBlocked', effect: 'unready', hasEvent: true },
-    say: ({ ring, from, who, port }: InRing<{ from: Names; who: Names; port: number }>) => ({
+    say: ({ ring, from, who, ports }: InRing<{ from: Names; who: Names; ports: readonly number[] }>) => ({
       head: `UDP is blocked in ${ring}`,
-      text: `Pings from ${nameList(from)} to ${nameList(who)} are answered only over TCP. Updates then spread only with the next push/pull, so Alertmanager, for example, sends duplicate notifications. Open port ${port} for UDP in both directions, in firewalls, security groups and NetworkPolicies.`,
+      text: `Pings from ${nameList(from)} to ${nameList(who)} are answered only over TCP. Updates then spread only with the next push/pull, so Alertmanager, for example, sends duplicate notifications. Open ${portList(ports)} for UDP in both directions, in firewalls, security groups and NetworkPolicies.`,
       short: 'UDP blocked',
     }),
   },
@@ -365,8 +393,7 @@ const ROWS = {
     verdict: 'unsure',
     alert: alert('NotGossip', 'warning', '15m'),
     summary: 'The traffic on the fenced port is not memberlist gossip. For example, Alloy gossips over HTTP/2.',
-    remedy:
-      "Move the fence to the app's memberlist port. If the app does not use memberlist, remove the fence, because a fence at accept or higher rejects this traffic.",
+    remedy: "Move the fence to the app's memberlist port, or remove it. At accept or higher, it rejects this traffic.",
     say: ({ ring, protocol }: InRing<{ protocol: string }>, remedy: string) => ({
       head: `The fenced port of ${ring} does not carry memberlist gossip`,
       text: `The app sends other traffic to its peers: ${protocol}. ${remedy}`,
@@ -576,7 +603,7 @@ const ROWS = {
     alert: alert('RingStalled', 'warning', '15m'),
     summary:
       "A node's kernel lacks a module that the nftables rules need. Pods on that node have no fence, so the ring cannot advance.",
-    remedy: 'Load the module listed in the finding, or move the pods to nodes with a different OS image.',
+    remedy: 'Load the module, or move the pods to another OS image.',
     object: { reason: 'KernelUnsupported', effect: 'stalled' },
     say: ({ nodes, why }: { nodes: Names; why: string }) =>
       `Pods on ${nodes.length === 1 ? 'node' : 'nodes'} ${nameList(nodes)} have no fence, because ${why}.`,
@@ -692,7 +719,7 @@ const ROWS = {
     alert: alert('PortNotFenced', 'warning'),
     summary: 'Gossip uses an unfenced port, so rings can merge through it.',
     remedy:
-      'Use the fenced port, or add the other port to `transparent.peerPorts`. If a service mesh intercepts the port, exclude it from the mesh.',
+      'Use the fenced port, or add the other to `transparent.peerPorts`. Exclude gossip ports from any service mesh.',
     object: { reason: 'PortNotFenced' },
     title: 'PORT NOT FENCED',
     say: withFullStop,
@@ -700,8 +727,7 @@ const ROWS = {
   certificate_problem: {
     level: 'problem',
     alert: alert('CertificateProblem', 'warning'),
-    summary:
-      "A fence's certificate is unusable or expires within a day. Without a valid certificate, its member is cut off.",
+    summary: "A fence's certificate is unusable or expires within a day. Without one, its member is cut off.",
     remedy: 'Renew the certificate.',
     object: { reason: 'Certificate' },
     title: 'TLS',
@@ -738,7 +764,7 @@ const ROWS = {
   join_vetoed: {
     level: 'problem',
     alert: alert('JoinPending', 'warning'),
-    summary: 'A join between two members failed while one of them had no fence yet. Retrying it might merge two rings.',
+    summary: 'A join failed while one member had no fence yet. Retrying it might merge two rings.',
     remedy:
       "A member or hash ring instance seems foreign. If it is yours, add it to the allowlist. Otherwise, turn on quarantine, or forget the instance on the app's ring page.",
     title: 'JOIN NOT RETRIED',
@@ -786,9 +812,9 @@ const ROWS = {
     level: 'warning',
     alert: alert('MetOtherRing', 'warning', '1m'),
     summary:
-      'A member exchanged gossip with another ring. If that ring has no fences, it may keep sending its data to your instances.',
+      'A member exchanged gossip with another ring. If that ring has no fences, it may keep sending data to your instances.',
     remedy:
-      "Run `ringfence check` to find your instances in the other ring, and forget them on that app's ring page. To prevent a recurrence, set `webhook.awaitGateway`.",
+      'Find your instances in that ring with `ringfence check`, and forget them there. To prevent this, set `webhook.awaitGateway`.',
     object: { reason: 'MetOtherRing' },
     say: (who: string) =>
       `This ring exchanged gossip with ${who}, a member of another ring. Your fences remove the foreign members from this ring. If the other ring has no fences, it may still list your members and instances, and send its data to your instances. To find your instances in the other ring, run "ringfence check", or open /ring or /ingester/ring on the foreign member. Then forget your instances in that ring.`,
@@ -806,8 +832,7 @@ const ROWS = {
   foreign_partition_owners: {
     level: 'warning',
     alert: alert('ForeignPartitionOwners', 'info', '15m'),
-    summary:
-      'Ingesters of another cluster own partitions in a partition ring. Queries can go to those ingesters while the rings are merged.',
+    summary: 'Ingesters of another cluster own partitions, and can receive queries while the rings are merged.',
     remedy:
       'Separate the rings. The foreign ingesters stay registered, so check that one of your ingesters also owns each partition.',
     object: { reason: 'ForeignPartitionOwners' },
@@ -943,7 +968,7 @@ const ROWS = {
   marks_missing: {
     level: 'warning',
     summary:
-      'Gossip from some members arrives without DSCP marks. While a fence is down, nftables needs these marks to detect reassigned addresses.',
+      'Some gossip arrives without DSCP marks. While a fence is down, nftables needs them to detect reassigned addresses.',
     remedy:
       "Check the sender's fence: it may be missing, outdated, at observe or configured not to set DSCP. Also check whether the network resets DSCP (docs/design/hold.md).",
     say: ({ who, losses }: { who: string; losses: Names }, remedy: string) =>

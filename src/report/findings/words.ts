@@ -78,3 +78,8 @@ export function compareText(a: string, b: string): number {
 export function sum<Row>(rows: readonly Row[], countOf: (row: Row) => number): number {
   return rows.reduce((total, row) => total + countOf(row), 0);
 }
+
+/** As in "port 7946" or "ports 7946 and 7947". */
+export function portList(ports: readonly number[]): string {
+  return `${ports.length === 1 ? 'port' : 'ports'} ${nameList(ports.map(String))}`;
+}

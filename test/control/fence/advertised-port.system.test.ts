@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { SILENCE_MS } from '../../../src/control/adoption/readiness/single-member.ts';
 import { AdvertisedPortCheck, REQUEST_INTERVAL_MS } from '../../../src/control/fence/advertised-port.ts';
-import { otherPortsNote } from '../../../src/control/fence/state.ts';
+import { otherPortsNote } from '../../../src/control/fence/unfenced-ports.ts';
 import { FIRST_PACKET_MS } from '../../../src/core/gossip/advertised-port.ts';
 import { createKeyring, openSealedStream, sealStream } from '../../../src/core/protocol/encryption.ts';
 import { encodePushPull } from '../../../src/core/protocol/messages.ts';
@@ -19,6 +19,7 @@ import { lacks, matches } from '../../matches.ts';
 import { exchange, get, type Place, place, run, said } from './adoption-kit.ts';
 import { configOf } from './config-kit.ts';
 import { createFence } from './fence-kit.ts';
+import { fenceState } from './state-kit.ts';
 
 const KEY = Buffer.alloc(16, 7);
 const NO_BYTES = new Uint8Array(0);
@@ -124,7 +125,8 @@ async function unreached(t: Test, setup: Setup) {
     return app.requests;
   };
   await lookAfter(0);
-  return { where, app, state, lookAfter, gossip: inspection.gossip, notes: () => otherPortsNote(parts) };
+  const notes = () => otherPortsNote(fenceState(parts).fence);
+  return { where, app, state, lookAfter, gossip: inspection.gossip, notes };
 }
 
 const ASKED: Record<string, Setup> = {

@@ -77,6 +77,7 @@ function joins({
   const common = {
     clock,
     port: 7946,
+    portAt: () => 7946,
     isLocal: (address: string) => address === APP,
     toPeer: (_: unknown, rows: readonly PushPullNode[]) => answer([row('prod-1', 'alive', PEER), ...there], rows),
     facts: () => ({

@@ -102,3 +102,9 @@ t.test('members, unlisted addresses, foreigners and new owners are not pinged', 
   t.notOk(await pass(120_000));
   t.strictSame(state.pings, []);
 });
+
+t.test("a dead member's successor is pinged on its listed port", async (t) => {
+  const { state, pass } = scene(row({ listed: true, state: 'dead', listedPort: 7947 }));
+  state.answers = ({ port }) => port === 7947;
+  t.ok(await pass(SPLIT_AFTER_MS + 2 * LOOK_MS));
+});

@@ -30,6 +30,7 @@ async function play(halves: PushPullNode[][], change: Partial<RejoinOptions> = {
   const result = rejoin({
     clock,
     port: 7946,
+    portAt: () => 7946,
     addresses: ['10.0.0.2', '10.0.0.3', '10.0.0.4', '10.0.0.5'],
     facts: () => ({
       ownershipOf: () => ownershipOf({ foreignLabel: undefined }, undefined),
@@ -106,4 +107,13 @@ t.test('a half whose stage would cut ours off is told nothing', async (t) => {
   const { sent, said } = await play(twoAndTwo(), { stageConflict: async () => 'its fence is at observe' });
   t.strictSame(sent, []);
   matches(t, said, [/refused.*its fence is at observe/, /refused.*its fence is at observe/, /failed/]);
+});
+
+t.test('a half that gossips on another port is joined', async (t) => {
+  const here = [node(1), node(2), node(4, { Port: 7947, State: NODE_STATE.dead })];
+  const there = [node(3, { Port: 7947 }), node(4, { Port: 7947 })];
+  const portAt = (address: string): number => (address === '10.0.0.2' ? 7946 : 7947);
+  const { sent, said } = await play([here, there], { portAt });
+  t.strictSame(sent, ['10.0.0.4: m4 dead', '10.0.0.3: m1,m2', '10.0.0.1: m3,m4']);
+  t.strictSame(said.slice(0, 2), ['m3 joined undefined', 'm4 joined undefined']);
 });

@@ -194,7 +194,7 @@ t.test('an answer counts that carried the label, or whose label the fence took o
         stream: async () => t.fail('a connection') as never,
         close: () => void closed++,
       }),
-      port: 7946,
+      portAt: () => 7947,
       ownLabelMs: (address) => (address === ADDRESS ? ownMs : 0),
       now: () => 1_000,
     })(ADDRESS);
@@ -203,12 +203,12 @@ t.test('an answer counts that carried the label, or whose label the fence took o
   t.equal(await ask({ outcome: 'answered', label: undefined }, 999), false, 'it showed the label before, and not now');
   t.equal(await ask({ outcome: 'answered', label: 'none' }), false);
   t.equal(await ask({ outcome: 'silent' }, 1_000), false, 'a datagram with the label came, and no answer');
-  t.strictSame(asked[0], { name: undefined, address: ADDRESS, port: 7946 });
+  t.strictSame(asked[0], { name: undefined, address: ADDRESS, port: 7947 });
   t.equal(closed, asked.length);
 });
 
 t.test('without datagrams, or without a label of ours on the way, nobody is asked', async (t) => {
-  const rest = { port: 7946, ownLabelMs: () => 2_000, now: () => 1_000 };
+  const rest = { portAt: () => 7946, ownLabelMs: () => 2_000, now: () => 1_000 };
   t.equal(await createLabelCheck({ ...rest, round: () => undefined })(ADDRESS), false);
   const round = () => ({ packet: undefined, stream: async () => t.fail('a connection') as never, close() {} });
   t.equal(await createLabelCheck({ ...rest, round })(ADDRESS), false);

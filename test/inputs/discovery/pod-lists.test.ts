@@ -10,7 +10,7 @@ import {
 import { createFakeClock, settle } from '../../base/process/fake-clock.ts';
 import { matches } from '../../matches.ts';
 
-const member = (cluster: string, ...addresses: string[]) => ({ pod: { addresses }, rings: [{ cluster }] });
+const member = (cluster: string, ...addresses: string[]) => ({ pod: { addresses }, rings: [{ cluster, port: 7946 }] });
 const lookUp = (lists: PodLists, ring: string, atOnce = false, signal = new AbortController().signal) =>
   lists
     .of(ring)
@@ -22,7 +22,7 @@ t.test('answers like DNS, and knows who is gone', async (t) => {
   const rings = createPodLists(clock);
   const told: string[] = [];
   const watches = ['one', 'two'].map((ring) => rings.of(ring).watch(() => told.push(ring)));
-  const changedBy = (members: Member[]) => {
+  const changedBy = (members: RingMember[]) => {
     told.length = 0;
     rings.take(byRing(members));
     return told.splice(0);
@@ -121,7 +121,9 @@ t.test('a sibling without an address makes look-ups wait only for a while after 
   const lists = createPodLists(clock);
   const waitsWith = async (node: string | undefined) => {
     lists.take(
-      byRing([{ pod: { uid: 'a', node, addresses: [] }, rings: [{ cluster: 'one' }], origin: { siblingOf: [] } }]),
+      byRing([
+        { pod: { uid: 'a', node, addresses: [] }, rings: [{ cluster: 'one', port: 7946 }], origin: { siblingOf: [] } },
+      ]),
     );
     let waits = true;
     void lookUp(lists, 'one').then(() => (waits = false));
@@ -134,9 +136,7 @@ t.test('a sibling without an address makes look-ups wait only for a while after 
   t.equal(await waitsWith('node-1'), false);
 });
 
-type Member = RingMember & { rings: { cluster: string }[] | undefined };
-
-function byRing(members: Member[]) {
+function byRing(members: RingMember[]) {
   return groupBy(members, ({ rings = [] }) => rings.map(({ cluster }) => cluster));
 }
 
@@ -151,4 +151,15 @@ t.test("with a short limits.strangerWait, the wait for a pod's address ends befo
     .then((answer) => ({ addresses } = answer));
   await clock.pass(999);
   t.strictSame(addresses, ['10.0.0.1']);
+});
+
+t.test("the answer has each pod's port for that ring", async (t) => {
+  const lists = createPodLists(createFakeClock());
+  const rings = [
+    { cluster: 'two', port: 7946 },
+    { cluster: 'one', port: 7947 },
+  ];
+  lists.take(new Map([['one', [member('one', '10.0.0.1'), { pod: { addresses: ['10.0.0.2'] }, rings }]]]));
+  const { ports } = await lookUp(lists, 'one');
+  t.equal(ports?.gossipPortAt('10.0.0.2', [7946]), 7947);
 });

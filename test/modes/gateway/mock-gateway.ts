@@ -124,7 +124,7 @@ function fakeGuard(
           adoption: { machine: machineAt(stage).machine },
         }) as Fence,
     ),
-    reinstallRules: async () => {},
+    updateRules: async () => {},
     blockingError: () => undefined,
     stop: end('leave'),
     removeRulesAndStop: end('remove'),

@@ -56,6 +56,7 @@ t.test('brief: what fences ask each other for, read by the fleet client', async 
         label: '626c7565',
         ringKey: '626c7565',
         member: 'a-1',
+        ports: [7946],
         stage: 'accept',
         origin: 'config',
         since: '1970-01-01T00:00:05.000Z',
@@ -67,7 +68,7 @@ t.test('brief: what fences ask each other for, read by the fleet client', async 
   });
   t.strictSame(readAdminAnswer(body), {
     outcome: 'fences',
-    fences: [{ cluster: 'blue', label: '626c7565', member: 'a-1', stage: 'accept', starting: false }],
+    fences: [{ cluster: 'blue', label: '626c7565', member: 'a-1', ports: [7946], stage: 'accept', starting: false }],
   });
   t.equal((await get('/api/v1/adoption?brief=true', knownFence())).value.fences[0]?.member, null);
 });

@@ -77,6 +77,8 @@ export type FenceReport =
        * stage too, so `stage` is no longer shown as its current stage.
        */
       readonly isOutdated?: true;
+      /** The destination ports that the member's fence intercepts, if it reports them. */
+      readonly ports?: readonly number[];
       /** Set if the fence reports that its app's outbound gossip bypasses it. */
       readonly isBypassed?: true;
     }
@@ -119,8 +121,10 @@ export interface Evidence extends GossipSigns {
   /** Undefined if gossip lists no member at the address. */
   readonly name: string | undefined;
   readonly address: string;
-  /** The member's gossip port, or our own port if gossip lists no member at the address. */
+  /** The member's gossip port. If gossip lists no member at the address, this is `listedPort`, or else our own port. */
   readonly port: number;
+  /** The gossip port that an SRV record or a pod gives for the address. */
+  readonly listedPort?: number | undefined;
   /** The member's state in gossip. Undefined if gossip lists no member at the address. */
   readonly state: MemberState | undefined;
   /** When gossip last mentioned the member. */
@@ -198,6 +202,8 @@ export interface EvidenceSources {
    * an address on the allowlist.
    */
   readonly isLabelShared?: boolean | undefined;
+  /** Returns the gossip port that an SRV record or a pod gives for the address. */
+  listedPortAt?(address: string): number | undefined;
   /** Whether the address is allowed only temporarily. */
   isLeaving(address: string): boolean;
   /** Our own app's addresses, in the format of formatAddress, and its gossip port. */
@@ -244,7 +250,8 @@ export function gatherEvidence(sources: EvidenceSources): Evidence[] {
     });
   const rows = named.map((member) => row(member, member));
   const seen = new Set(named.map(({ address }) => address));
-  const nameless = (address: string) => row({ name: undefined, address, port: local.port }, undefined);
+  const nameless = (address: string) =>
+    row({ name: undefined, address, port: sources.listedPortAt?.(address) ?? local.port }, undefined);
   for (const address of listed) if (!seen.has(address) && !sources.spare.has(address)) rows.push(nameless(address));
   const gone = goneAddresses(others);
   for (const { address, unlabelled } of known.values()) {
@@ -286,10 +293,12 @@ function evidenceOf(
   // identifies the member, because it comes from the exact port that was pinged.
   const labelMs = Math.max(ambiguous ? 0 : ownFrameMs(member, record), ownAnswerMs(probe));
   const ownMs = sources.isLabelShared && !admitted ? 0 : labelMs;
+  const listedPort = sources.listedPortAt?.(address);
   return {
     name: member?.name,
     address,
     port,
+    ...(listedPort !== undefined && { listedPort }),
     state: member?.state,
     lastMentionedMs: member?.lastSeenMs ?? 0,
     changedMs: Math.max(member?.stateSinceMs ?? 0, member?.addressSinceMs ?? 0),

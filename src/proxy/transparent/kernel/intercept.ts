@@ -2,6 +2,7 @@
  * Installs and removes the kernel rules (rules.ts) of a network namespace. It runs nft and ip, which need NET_ADMIN.
  */
 import { existsSync, readdirSync, readFileSync, readlinkSync } from 'node:fs';
+import { isDeepStrictEqual } from 'node:util';
 import { hasIpv6 } from '../../addresses.ts';
 import { StartError } from '../../contract.ts';
 import {
@@ -31,6 +32,7 @@ import {
 } from './host-clashes.ts';
 import { HOST_LAYOUT, type Layout, POD_LAYOUT } from './layout.ts';
 import { missingForIp, missingForNft } from './missing-features.ts';
+import { installedRingPorts, type RingPortsByFence, ringPortsByFence, withInstalledRingPorts } from './ring-ports.ts';
 import {
   FAMILY_FLAGS,
   type FamilyFlag,
@@ -40,6 +42,7 @@ import {
   OPEN_TABLE,
   ROUTE_METRIC,
   renderRemoval,
+  renderRingPortsChange,
   renderStages,
   renderTables,
   renderWatchOnly,
@@ -73,6 +76,8 @@ export interface InterceptResult {
    * warning, and the rules are installed anyway.
    */
   readonly isNeeded?: boolean;
+  /** The ring ports that the installed rules intercept. */
+  readonly ringPorts?: RingPortsByFence;
 }
 
 /** The network namespace whose rules are changed. */
@@ -92,16 +97,19 @@ const HERE: RulesPlace = { inside: (work) => work(), run: runTool };
  * Installs the nftables rules and routes, and replaces any that were installed earlier for the same configuration.
  * Idempotent. Rejects with a StartError.
  */
-export async function installRules(options: InterceptOptions, place = HERE): Promise<InterceptResult> {
-  refuse('options_invalid', refuseOptions(options));
-  const layout = layoutOf(options);
+export async function installRules(requested: InterceptOptions, place = HERE): Promise<InterceptResult> {
+  refuse('options_invalid', refuseOptions(requested));
+  const layout = layoutOf(requested);
   const state = await readHost(place, layout);
+  const options = requested.keepsRingPorts
+    ? { ...requested, fences: withInstalledRingPorts(requested.fences, installedRingPorts(state.ruleset)) }
+    : requested;
   refuse('other_fence', refuseOtherTable(state.ruleset, options.fences));
   const clash = layout === HOST_LAYOUT ? checkHost(state, options) : checkPod(state);
   // Install the routes first and the nftables table last. The routes have no effect without the table, and the table is
   // installed in one transaction. So no gossip is lost between the two steps, or if either step fails.
   const routes = (await Promise.all(state.routing.map((routing) => addRouting(place, layout, routing)))).flat();
-  const wasInstalled = isInstalled(options, state);
+  const wasInstalled = await reuseInstalledRules(options, state, place);
   let limit: string | undefined;
   try {
     const stages = renderStages(options);
@@ -128,6 +136,7 @@ export async function installRules(options: InterceptOptions, place = HERE): Pro
     limit,
     clash,
     isNeeded: isNeeded(state, options),
+    ringPorts: ringPortsByFence(options.fences),
   };
 }
 
@@ -216,8 +225,21 @@ export async function removeRules(
   return { done: done.length > 0 ? done : ['nothing to remove'], changes: done };
 }
 
-function isInstalled(options: InterceptOptions, { ruleset }: HostState): boolean {
-  return [options, { ...options, without: 'marks' } as const].some((rules) => ruleset.includes(signatureOf(rules)));
+/**
+ * If rules with the same signature are installed, brings their ring ports up to date. Resolves to false if the table
+ * must be installed from scratch.
+ */
+async function reuseInstalledRules(
+  options: InterceptOptions,
+  { ruleset }: HostState,
+  place: RulesPlace,
+): Promise<boolean> {
+  const variants: readonly InterceptOptions[] = [options, { ...options, without: 'marks' }];
+  const installed = variants.find((rules) => ruleset.includes(signatureOf(rules)));
+  if (installed === undefined) return false;
+  if (isDeepStrictEqual(installedRingPorts(ruleset), ringPortsByFence(options.fences))) return true;
+  const { outcome } = await place.run('nft', ['-f', '-'], renderRingPortsChange(installed));
+  return outcome === 'done';
 }
 
 /**

@@ -38,10 +38,11 @@ import { HOST_LAYOUT, type Layout, markText, POD_LAYOUT } from './layout.ts';
 import { addOwnAddresses, OWN_ADDRESS_SETS } from './own-addresses.ts';
 import { podHooks } from './pod-hooks.ts';
 import { PORT_WATCH_SETS, portWatchChains } from './port-watch-rules.ts';
-import { counterOf, gossipPorts, type Ports } from './ports.ts';
+import { counterOf, gossipPorts } from './ports.ts';
+import { type PortsWithRing, ringPortComments } from './ring-ports.ts';
 
 /** The settings of one fence that the rules depend on. */
-export interface FencePorts extends Ports {
+export interface FencePorts extends PortsWithRing {
   /** The fence's name. It is written into the rules, to distinguish them from the rules of another installation. */
   readonly fence: string;
   /**
@@ -92,6 +93,8 @@ export interface InterceptOptions {
    * affecting gossip.
    */
   readonly isTrial?: boolean;
+  /** Whether to keep the ring ports (ring-ports.ts) of the installed rules, in addition to those in `fences`. */
+  readonly keepsRingPorts?: boolean;
 }
 
 /**
@@ -202,23 +205,40 @@ export function renderRules(options: InterceptOptions): string {
  */
 export function renderTables(options: InterceptOptions, podAddresses: readonly string[] = []): string {
   const table = `inet ${TABLE}`;
-  const signature = `table ${table} {\n  chain signature {\n    ${signatureOf(options)}\n  }\n}`;
   const facts = options.fences.flatMap(({ port, isObserving = false }) => firstFacts(table, port, isObserving));
   return [
     renderRemoval(),
     mainTable(options),
     ...addOwnAddresses(table, podAddresses),
-    ...(hasHold(options) ? [signature, ...facts] : []),
+    ...(hasHold(options) ? [signatureChain(options), ...facts] : []),
   ].join('\n');
 }
 
 /**
- * Returns a no-op rule with a comment that identifies exactly this rule set. The installer uses it to recognise
- * identical rules and leave them in place. Reinstalling them would empty the sets of the kernel fallback.
+ * Returns an nftables file that changes the ring ports of installed rules that have the same signature. It replaces the
+ * chains in one transaction. The sets and counters keep their content, so the kernel fallback stays in effect.
+ */
+export function renderRingPortsChange(options: InterceptOptions): string {
+  const table = `inet ${TABLE}`;
+  return [`flush table ${table}`, `table ${table} {${mainChains(options)}\n}`, signatureChain(options)].join('\n');
+}
+
+function signatureChain(options: InterceptOptions): string {
+  const rules = [signatureOf(options), ...ringPortComments(options.fences)];
+  return `table inet ${TABLE} {\n  chain signature {\n    ${rules.join('\n    ')}\n  }\n}`;
+}
+
+/**
+ * Returns a no-op rule with a comment that identifies this rule set. The installer uses it to recognise identical rules
+ * and leave them in place. Reinstalling them would empty the sets of the kernel fallback.
+ *
+ * The signature does not cover the ring ports. After a rollback, a release that does not know about ring ports
+ * therefore leaves them in place, and members on those ports stay connected.
  */
 export function signatureOf(options: InterceptOptions): string {
   const settings = options.fences.map(({ whenDown }) => whenDown);
-  return `return comment "rules ${hash('sha256', `${mainTable(options)}${settings}`).slice(0, 16)}"`;
+  const table = mainTable({ ...options, fences: options.fences.map((fence) => ({ ...fence, ringPorts: [] })) });
+  return `return comment "rules ${hash('sha256', `${table}${settings}`).slice(0, 16)}"`;
 }
 
 /**
@@ -258,27 +278,40 @@ export function renderWatchOnly(fences: readonly FencePorts[], podAddresses: rea
   ].join('\n');
 }
 
-/** The chains are listed in the order in which a packet traverses them. */
 function mainTable(options: InterceptOptions): string {
-  const { fences, uid, marksSockets = false } = options;
+  const { fences } = options;
   const isHost = layoutOf(options) === HOST_LAYOUT;
-  const hold = holdOf(options);
   const counters = fences.flatMap((fence) => [counterOf(fences, fence, 'in'), counterOf(fences, fence, 'out')]);
-  const intercepted = fences.map((fence) => ({ ...fence, failOpen: fence.whenDown === 'open' }));
   const parts = [
     ...counters.map((name) => `\n  counter ${name} { }`),
     isHost ? '' : OWN_ADDRESS_SETS,
     PORT_WATCH_SETS,
-    hold.sets,
-    section('Hooks: select gossip', isHost ? hostHooks(fences, uid, hold) : podHooks(options, hold)),
+    holdOf(options).sets,
+    mainChains(options),
+  ];
+  return `table inet ${TABLE} {${parts.join('')}\n}`;
+}
+
+/** The chains are listed in the order in which a packet traverses them. */
+function mainChains(options: InterceptOptions): string {
+  const { uid, marksSockets = false } = options;
+  const isHost = layoutOf(options) === HOST_LAYOUT;
+  const fences = options.fences.map((fence) => ({
+    ...fence,
+    peerPorts: [...fence.peerPorts, ...(fence.ringPorts ?? [])],
+  }));
+  const hold = holdOf({ ...options, fences });
+  const intercepted = fences.map((fence) => ({ ...fence, failOpen: fence.whenDown === 'open' }));
+  return [
+    section('Hooks: select gossip', isHost ? hostHooks(fences, uid, hold) : podHooks({ ...options, fences }, hold)),
     section(
       'Redirect gossip to the fence',
       interceptionChains({ fences: intercepted, uid, marksSockets, isHost, hold }),
     ),
     hold.chains,
-    section('Detect another program that takes the gossip port', portWatchChains(fences, isHost)),
-  ];
-  return `table inet ${TABLE} {${parts.join('')}\n}`;
+    // The ring ports are not watched. If a service mesh intercepts only one of them, the pod must keep its fences.
+    section('Detect another program that takes the gossip port', portWatchChains(options.fences, isHost)),
+  ].join('');
 }
 
 function hasHold({ without, isTrial }: InterceptOptions): boolean {

@@ -1,6 +1,6 @@
 /** Recognises container ports that look like gossip ports, regardless of the settings. No I/O. */
 
-import type { ContainerPort, Pod } from '../../inputs/kubernetes/pod.ts';
+import type { ContainerPort, Pod } from './pod.ts';
 
 /**
  * memberlist's default port. Alertmanager's 9094 is recognised only by its name, because Kafka uses that number too.
