@@ -12,7 +12,18 @@ import {
   STAGE_KINDS,
 } from './scene.ts';
 
-const MEMBER_KINDS: readonly SceneKind[] = ['scale', 'roll', 'restart', 'kill', 'recycle', 'label'];
+const MEMBER_KINDS: readonly SceneKind[] = [
+  'scale',
+  'roll',
+  'restart',
+  'kill',
+  'recycle',
+  'label',
+  'short-lived',
+  'force-delete',
+  'relabel',
+];
+const LAG_KINDS: readonly SceneKind[] = ['lag-watch', 'lag-slices'];
 const CLUSTER_KINDS: readonly SceneKind[] = [
   'lose-gateway',
   'lose-image',
@@ -24,7 +35,8 @@ const CLUSTER_KINDS: readonly SceneKind[] = [
 /** Gateways refuse each other's signatures if their clocks differ by much more. */
 const DRAWN_CLOCK_OFFSETS = ['-10', '0', '+10'];
 
-const NETWORK_ROUND_SHARE = 0.25;
+const NETWORK_ROUND_SHARE = 0.2;
+const CHURN_ROUND_SHARE = 0.25;
 
 /** A scene of `count` operations. A longer scene of the same seed begins with the same ones. */
 export function drawScene(seed: string, count: number): Scene {
@@ -32,14 +44,30 @@ export function drawScene(seed: string, count: number): Scene {
   const rounds: Sequence[][] = [];
   for (let left = count; left > 0; ) {
     const round: Sequence[] = [];
-    const sequences = dice.random() < NETWORK_ROUND_SHARE ? drawNetworkRound(dice) : drawStageRound(dice);
-    for (const sequence of sequences) {
+    for (const sequence of drawRound(dice)) {
       if (left > 0) round.push(sequence.slice(0, left));
       left -= sequence.length;
     }
     rounds.push(round);
   }
   return rounds;
+}
+
+function drawRound(dice: Dice): readonly Sequence[] {
+  const lot = dice.random();
+  if (lot < NETWORK_ROUND_SHARE) return drawNetworkRound(dice);
+  return lot < NETWORK_ROUND_SHARE + CHURN_ROUND_SHARE ? drawChurnRound(dice) : drawStageRound(dice);
+}
+
+/** Pods come and go while the gateways' views of the cluster lag behind, each by a different time. */
+function drawChurnRound(dice: Dice): readonly Sequence[] {
+  const { random, pick } = dice;
+  const ring = pick(RINGS);
+  const sequences: Sequence[] = Array.from({ length: pick([1, 2, 3]) }, () => [drawOperation(dice, LAG_KINDS, ring)]);
+  sequences.push(Array.from({ length: pick([1, 2]) }, () => drawOperation(dice, MEMBER_KINDS, ring)));
+  if (random() < 0.2) sequences.push([drawOperation(dice, CLUSTER_KINDS, ring)]);
+  if (random() < 0.3) sequences.push([drawOperation(dice, STAGE_KINDS, ring)]);
+  return sequences;
 }
 
 /** Stage changes go wrong when something else happens close to them, so such a round piles several on one ring, and often disturbs the cluster. */

@@ -4,6 +4,7 @@ import { isBelow, type Stage } from '../../src/core/policy/stage.ts';
 import { printOperation } from '../days/draw.ts';
 import type { GatewayPod } from './model/gateway.ts';
 import { block, stall } from './network-faults.ts';
+import { forceDelete, shortLived } from './pod-churn.ts';
 import type { SimulatedRing } from './ring.ts';
 import type { RoundState } from './round.ts';
 import type { SceneKind, SceneOperation, SceneRound } from './scene.ts';
@@ -12,6 +13,10 @@ import type { ConfiguredStage } from './stage-model.ts';
 
 /** Longer than the leader's Lease lasts. */
 const OUTAGE_MS = 20_000;
+/** How long watches or EndpointSlices lag. */
+const LAG_MS = 20_000;
+/** How long a watch delivers nothing before it expires. */
+const STALLED_WATCH_MS = 8_000;
 /** How long a ring that is scaled to zero has no pods: two rounds of the leader. */
 const EMPTY_MS = 10_000;
 /** Each sequence of a round but the first starts within this time. */
@@ -60,6 +65,13 @@ const ON_MEMBERS = {
     ring.label = label;
     return ring.roll();
   },
+
+  'short-lived': shortLived,
+
+  'force-delete': forceDelete,
+
+  relabel: (_round, ring, [number, seconds]) =>
+    Promise.all(ring.podsAt(Number(number) % ring.size).map((pod) => pod.removeLabels(Number(seconds) * 1_000))),
 
   block: ({ cluster }, ring, words) => block(cluster.world, ring, words),
 
@@ -170,6 +182,22 @@ const ON_THE_CLUSTER: Record<
     world.apiRoute.cut();
     await world.sleep(OUTAGE_MS);
     world.apiRoute.isUp = true;
+  },
+
+  async 'lag-watch'({ cluster: { world } }, [number = '', resource = '', lag]) {
+    const { node } = world.gateway(number);
+    if (node.watchLags.has(resource)) return;
+    const mustRelist = lag === 'relist';
+    node.watchLags.set(resource, mustRelist ? 'stalled' : Number(lag) * 1_000);
+    await world.sleep(mustRelist ? STALLED_WATCH_MS : LAG_MS);
+    node.watchLags.delete(resource);
+    if (mustRelist) world.apiRoute.expire(node, resource);
+  },
+
+  async 'lag-slices'({ cluster: { world } }, [seconds]) {
+    world.endpointController.lagMs = Number(seconds) * 1_000;
+    await world.sleep(LAG_MS);
+    world.endpointController.lagMs = undefined;
   },
 
   async 'set-clock'({ cluster }, [node = '', seconds]) {

@@ -15,6 +15,7 @@ import {
   remedyIn,
   type Sight,
 } from '../days/judge.ts';
+import { AllowanceWatch } from './allowance-watch.ts';
 import { Cluster } from './cluster.ts';
 import { judgeStages, keepsOutMergedMember } from './judge.ts';
 import { type LogLine, World } from './model/world.ts';
@@ -22,7 +23,7 @@ import { perform } from './operations.ts';
 import { ReportWatch } from './report-watch.ts';
 import type { SimulatedRing } from './ring.ts';
 import { RoundState } from './round.ts';
-import { printSceneRound, type Scene, type SceneRound } from './scene.ts';
+import { printSceneRound, type Scene, type SceneOperation, type SceneRound } from './scene.ts';
 import { runStageCommand } from './stage-command.ts';
 
 const POLL_MS = 2_500;
@@ -54,10 +55,13 @@ export async function playScene(scene: Scene, seed: string): Promise<Outcome> {
   const faults: string[] = [];
   try {
     await world.run(seed, async () => {
+      const allowances = new AllowanceWatch(world);
+      allowances.start();
       await cluster.start();
       for (const round of scene) {
         played.push(round);
-        faults.push(...(await new RoundPlayer(cluster, round).play()));
+        const found = await new RoundPlayer(cluster, round).play();
+        faults.push(...allowances.faults, ...found);
         if (faults.length > 0) return;
       }
     });
@@ -183,9 +187,7 @@ class RoundPlayer {
 
   /** The round in the terms of an ordinary day. There, only `lower` can force fences apart. */
   #circumstancesOf(ring: SimulatedRing): Circumstances {
-    const round = this.#round
-      .flat()
-      .filter((one): one is Operation & typeof one => one.kind in DAY_SHAPES && one.kind !== 'lower');
+    const round = this.#round.flat().flatMap(asDayOperation);
     const lower: Operation = { kind: 'lower', ring: ring.name, words: ['observe', 'gateway'] };
     return {
       ring: ring.name,
@@ -196,6 +198,13 @@ class RoundPlayer {
       lacksKey: false,
     };
   }
+}
+
+/** The operation of an ordinary day that has the same documented limits, if there is one. */
+function asDayOperation(operation: SceneOperation): Operation | [] {
+  const { kind } = operation;
+  if (kind === 'short-lived' || kind === 'force-delete') return { ...operation, kind: 'recycle' };
+  return kind in DAY_SHAPES && kind !== 'lower' ? (operation as Operation) : [];
 }
 
 /**

@@ -89,8 +89,11 @@ export class SimulatedRing {
     this.size = size;
   }
 
-  async start(indices: readonly number[]): Promise<void> {
-    await Promise.all(this.groups.flatMap((group) => indices.map((index) => this.#createPod(group, index).start())));
+  /** `addresses` gives the address for the new pod of a group. */
+  async start(indices: readonly number[], addresses?: ReadonlyMap<string, string | undefined>): Promise<void> {
+    const pods = this.groups.flatMap((group) => indices.map((index) => this.#createPod(group, index)));
+    for (const pod of pods) this.#pods.set(pod.spec.name, pod);
+    await Promise.all(pods.map((pod) => pod.start(addresses?.get(pod.spec.namespace))));
     await this.#world.sleep(READY_MS);
   }
 
@@ -108,11 +111,16 @@ export class SimulatedRing {
     return this.groups.flatMap((group) => this.#pods.get(`${group}-${index}`) ?? []);
   }
 
-  /** Creates the pod of another ring, which the gateways do not select. One that is not quiet tries to join `group`, and a plain one has no label. */
+  /** Creates a pod and its twin, which the judge does not expect in the members' tables. */
+  createUncountedPods(index: number): readonly AppPod[] {
+    return this.groups.map((group) => this.#createPod(group, index));
+  }
+
+  /** Creates the pod of another ring, which the gateways do not select. One that is not quiet tries to join `group`. */
   createForeignPod(group: string, node: ClusterNode, manner: string): AppPod {
     const foreignGroup = `heir-of-${group}`;
     const app = {
-      label: manner === 'plain' ? '' : this.#labelOf(foreignGroup),
+      label: this.#foreignLabel(group, manner),
       resolvePeers: () => (manner === 'quiet' ? [] : this.#addressesOf(group)),
       onMemberEvent() {},
     };
@@ -176,10 +184,11 @@ export class SimulatedRing {
       label: this.#labelOf(group),
       resolvePeers: () => this.#addressesOf(group),
       rejoinIntervalMs: this.name === 'logs' ? REJOIN_INTERVAL_MS : undefined,
-      onMemberEvent: (event: TableEvent) => this.#recordEvent(name, event),
-      onPeerFailure: (failure: PeerFailure) => this.#recordFailure(name, failure),
+      // The app of a force-deleted pod is no member any more, so it does not matter whom it declares dead.
+      onMemberEvent: (event: TableEvent) => pod.exists && this.#recordEvent(name, event),
+      onPeerFailure: (failure: PeerFailure) => pod.exists && this.#recordFailure(name, failure),
     };
-    const pod = new AppPod(this.#world.nodes[index % 2] as ClusterNode, {
+    const pod: AppPod = new AppPod(this.#world.nodes[index % 2] as ClusterNode, {
       namespace: group,
       name,
       labels: isFenced
@@ -188,7 +197,6 @@ export class SimulatedRing {
       annotations: stage === undefined ? {} : { [STAGE_ANNOTATION]: stage },
       app: idlePodsOf(this.name).includes(index) ? undefined : app,
     });
-    this.#pods.set(name, pod);
     return pod;
   }
 
@@ -226,6 +234,14 @@ export class SimulatedRing {
 
   #labelOf(group: string): string {
     return this.label === 'none' ? '' : `${this.label}-${group}`;
+  }
+
+  /** The ring's own label keeps nobody out until its status has `needsListing`. Until then, `same-label` is the same as `knocking`. */
+  #foreignLabel(group: string, manner: string): string {
+    if (manner === 'plain') return '';
+    const status = this.status();
+    if (manner !== 'same-label' || !status?.needsListing) return this.#labelOf(`heir-of-${group}`);
+    return group === this.name ? (status.label ?? this.id) : this.#labelOf(group);
   }
 
   #podsOf(group: string): readonly AppPod[] {

@@ -9,6 +9,9 @@ export const NODES = ['1', '2'];
 
 const PODS = ['0', '1', '2', '3'];
 
+const NEW_OWNERS = ['ours', 'quiet', 'knocking', 'plain', 'same-label'];
+const WATCHED = ['pods', 'pods', 'pods', 'endpointslices', 'namespaces', 'gossiprings'];
+
 const onRings = (shape: Shape): Shape => ({ ...shape, rings: RINGS });
 
 /** README.md says what each does. Those with the weight 0 are never drawn. */
@@ -32,6 +35,11 @@ export const SHAPES = {
   'set-clock': { weight: 2, words: [NODES, ['-3600', '-10', '0', '+10', '+3600']] },
   block: { weight: 3, rings: RINGS, words: [PODS, ['in', 'out', 'peer'], ['tcp', 'udp', 'both']] },
   stall: { weight: 2, rings: RINGS, words: [PODS, ['app', 'network']] },
+  'short-lived': { weight: 4, rings: RINGS, words: [PODS, ['listed', 'unlisted'], NEW_OWNERS] },
+  'force-delete': { weight: 4, rings: RINGS, words: [PODS, ['early', 'late'], NEW_OWNERS] },
+  relabel: { weight: 1, rings: RINGS, words: [PODS, ['0.1', '1']] },
+  'lag-watch': { weight: 6, words: [NODES, WATCHED, ['1', '5', 'relist']] },
+  'lag-slices': { weight: 2, words: [['1', '5', '15']] },
   uninstall: { weight: 0, words: [] },
   wait: { weight: 0, words: [['0.1', '1', '5', '15', '60', '600']] },
   expect: { weight: 0, rings: RINGS, words: [STAGES] },

@@ -54,6 +54,17 @@ const SCENES: Readonly<Record<string, string>> = {
     stage traces observe namespace;
     lower traces label gateway then command traces label fleet 1 forced then lose-gateway 2 frozen,
     recycle traces 0 quiet`,
+  'the address of a short-lived pod lets no foreign member in at accept, and a new pod of ours at once': `
+    stage agents accept spec;
+    short-lived agents 1 listed plain then short-lived agents 0 unlisted ours`,
+  'the address of a force-deleted pod lets no foreign member in at accept, after a gateway has restarted': `
+    stage agents accept spec;
+    lose-gateway 1 killed then wait 5 then force-delete agents 1 late plain, lag-slices 5`,
+  'the address of a short-lived or force-deleted pod does not let in a ring with the same label at enforce': `
+    label logs red then wait 60 then lose-gateway 1 killed;
+    force-delete logs 1 late same-label, short-lived agents 1 unlisted same-label, lag-slices 5`,
+  'no member is lost when a pod is relabelled, or when a watch must list again': `
+    relabel logs 1 1, lag-watch 1 pods relist, force-delete agents 1 early ours`,
   'a slow moment raises no finding': `
     stall logs 1 app, stall agents 0 network`,
 };

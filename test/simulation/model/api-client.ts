@@ -1,25 +1,32 @@
 /** A gateway's connection to the simulated API server. */
 
-import { EventEmitter, on } from 'node:events';
 import { type Query, WATCH_SECONDS, type WatchEvent, type WritableApi } from '../../../src/inputs/kubernetes/api.ts';
 import { connectionError, statusError } from '../../../src/inputs/kubernetes/api-error.ts';
 import { fieldsOf } from '../../../src/inputs/kubernetes/pod.ts';
 import type { ApiObject, ApiServer, Change } from './api-server.ts';
+import { DeletionLog } from './deletion-log.ts';
+import type { ClusterNode } from './node.ts';
 import type { SimulatedProcess } from './process.ts';
 import { isSelected } from './selectors.ts';
 import { systemError } from './socket.ts';
+import { WatchStream } from './watch-stream.ts';
 
 const SERVER = 'https://kubernetes';
 /** In each direction. */
 const LATENCY_MS = 3;
 const PATH = /^\/(?:api|apis\/[^/]+)\/v1\w*(?:\/namespaces\/([^/]+)(?=\/))?\/(\w+)(?:\/([^/]+))?(?:\/status)?$/;
 
+interface OpenWatch {
+  readonly node: ClusterNode;
+  readonly resource: string;
+  abort(error?: Error): void;
+}
+
 /** The route from all gateways to the API server. */
 export class ApiRoute {
   readonly server: ApiServer;
   isUp = true;
-  /** Each ends one open watch. */
-  readonly watches = new Set<() => void>();
+  readonly watches = new Set<OpenWatch>();
 
   constructor(server: ApiServer) {
     this.server = server;
@@ -27,17 +34,27 @@ export class ApiRoute {
 
   cut(): void {
     this.isUp = false;
-    for (const end of this.watches) end();
+    for (const watch of this.watches) watch.abort();
+  }
+
+  /** Ends a gateway's watches of one resource with "410 Gone", so that it must list the objects again. */
+  expire(node: ClusterNode, resource: string): void {
+    for (const watch of this.watches) {
+      if (watch.node === node && watch.resource === resource) watch.abort(statusError(SERVER, 410, {}));
+    }
   }
 }
 
 export class ApiClient implements WritableApi {
+  readonly deletionLog = new DeletionLog();
   readonly #process: SimulatedProcess;
+  readonly #node: ClusterNode;
   readonly #route: ApiRoute;
 
-  constructor(process: SimulatedProcess, route: ApiRoute) {
+  constructor(process: SimulatedProcess, node: ClusterNode) {
     this.#process = process;
-    this.#route = route;
+    this.#node = node;
+    this.#route = node.world.apiRoute;
   }
 
   async get(path: string, query: Query, take: (object: unknown) => void): Promise<unknown> {
@@ -45,8 +62,14 @@ export class ApiClient implements WritableApi {
     const { resource, namespace, name } = parsePath(path);
     if (name !== '') return this.#respond(path, server.get({ resource, namespace, name }) ?? 404, false);
     const objects = server.list(resource).filter((object) => isWanted(object, namespace, query));
+    const deleted = server.listDeleted(resource).filter((object) => isWanted(object, namespace, query));
     const metadata = { resourceVersion: `${server.version}` };
     await this.#process.sleep(LATENCY_MS);
+    // A request for one pod by name is no list of the members, and says nothing about the pods that had that name before.
+    if (resource === 'pods' && !query['fieldSelector']?.includes('metadata.name=')) {
+      for (const pod of objects) this.deletionLog.recordPresent(pod);
+      for (const pod of deleted) this.deletionLog.recordGone(pod, this.#node.world.nowMs);
+    }
     for (const object of objects) take(object);
     return { metadata, items: [] };
   }
@@ -54,28 +77,35 @@ export class ApiClient implements WritableApi {
   async watch(path: string, query: Query, signal?: AbortSignal): Promise<AsyncIterable<WatchEvent>> {
     const server = await this.#reachServer();
     const { resource, namespace } = parsePath(path);
-    const connection = new EventEmitter();
-    const events = on(connection, 'event');
-    const send = (event?: WatchEvent) => this.#process.after(LATENCY_MS, () => connection.emit('event', event));
+    const node = this.#node;
+    const stream = new WatchStream(this.#process, (event) => {
+      if (resource === 'pods') this.#recordPodEvent(event);
+    });
     const unwatch = server.watch(Number(query['resourceVersion']), (change: Change) => {
       const event = change.resource === resource ? eventOf(change, namespace, query) : undefined;
-      if (event !== undefined) send(event);
+      if (event !== undefined) stream.send(event, node.watchLags.get(resource));
     });
-    const end = (): void => {
+    const close = (): void => {
       unwatch();
       cancelTimeout();
-      this.#route.watches.delete(end);
-      signal?.removeEventListener('abort', end);
-      send(undefined);
+      this.#route.watches.delete(watch);
+      signal?.removeEventListener('abort', onAbort);
     };
+    const abort = (error?: Error): void => {
+      close();
+      stream.abort(error);
+    };
+    const onAbort = (): void => abort();
+    const watch: OpenWatch = { node, resource, abort };
     const cancelTimeout = this.#process.clock.after(WATCH_SECONDS * 1_000, () => {
-      send({ type: 'BOOKMARK', object: { metadata: { resourceVersion: `${server.version}` } } });
-      end();
+      close();
+      stream.send({ type: 'BOOKMARK', object: { metadata: { resourceVersion: `${server.version}` } } });
+      stream.end();
     });
-    this.#route.watches.add(end);
-    signal?.addEventListener('abort', end);
-    if (signal?.aborted) end();
-    return untilEnd(events);
+    this.#route.watches.add(watch);
+    signal?.addEventListener('abort', onAbort);
+    if (signal?.aborted) abort();
+    return stream.events();
   }
 
   async send(method: Parameters<WritableApi['send']>[0], path: string, body: unknown): Promise<unknown> {
@@ -89,17 +119,20 @@ export class ApiClient implements WritableApi {
     return outcome;
   }
 
+  /** A pod that has only been relabelled also leaves a watch as DELETED. That is not recorded as a deletion. */
+  #recordPodEvent({ type, object }: WatchEvent): void {
+    if (type === 'BOOKMARK') return;
+    const pod = object as ApiObject;
+    const { namespace, name, uid } = pod.metadata;
+    const exists = this.#route.server.get({ resource: 'pods', namespace, name })?.metadata.uid === uid;
+    if (type !== 'DELETED') this.deletionLog.recordPresent(pod);
+    else if (!exists) this.deletionLog.recordGone(pod, this.#node.world.nowMs);
+  }
+
   async #reachServer(): Promise<ApiServer> {
     await this.#process.sleep(LATENCY_MS);
     if (!this.#route.isUp) throw connectionError(SERVER, systemError('ECONNREFUSED'));
     return this.#route.server;
-  }
-}
-
-async function* untilEnd(events: AsyncIterable<unknown[]>): AsyncGenerator<WatchEvent> {
-  for await (const [event] of events) {
-    if (event === undefined) return;
-    yield event as WatchEvent;
   }
 }
 

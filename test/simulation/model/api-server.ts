@@ -50,6 +50,12 @@ export class ApiServer {
     return [...this.#objects.values()].filter((change) => change.resource === resource).map(({ object }) => object);
   }
 
+  /** The last state of each object that has been deleted. */
+  listDeleted(resource: string): readonly ApiObject[] {
+    const deletions = this.#history.filter((change) => change.type === 'DELETED' && change.resource === resource);
+    return deletions.map(({ object }) => object);
+  }
+
   create(resource: string, object: ApiObject): ApiObject {
     const creationTimestamp = new Date(Date.now()).toISOString();
     const metadata = { ...object.metadata, uid: `uid-${this.version + 1}`, generation: 1, creationTimestamp };

@@ -65,11 +65,16 @@ export class MemoryPath implements DataPath {
     return this.#parts.context.starting();
   }
 
+  /** Whether the address is on its allowlist. */
+  allows(address: string): boolean {
+    return this.#parts.context.admission().admits(address);
+  }
+
   /** Whether it has told the kernel that the address is a member's. */
   isMember(address: string): boolean {
     const { addresses } = this.#parts.worker.rules();
     if (addresses?.foreign.includes(address)) return false;
-    return this.#parts.context.admission().admits(address) || addresses?.members.includes(address) === true;
+    return this.allows(address) || addresses?.members.includes(address) === true;
   }
 
   takePacket(direction: Direction, remote: Endpoint, packet: Uint8Array): void {

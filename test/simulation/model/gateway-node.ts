@@ -45,7 +45,7 @@ export class SimulatedGatewayNode implements GatewayNode {
     this.#node = node;
     this.#process = process;
     this.environment = environment;
-    this.api = new ApiClient(process, node.world.apiRoute);
+    this.api = new ApiClient(process, node);
     // Work takes no virtual time, so the process is always idle.
     this.scheduler = new InspectionScheduler({ now, after, idleMs: now, cpuMs: () => 0 });
   }

@@ -10,6 +10,7 @@ import { TABLE_REVISION } from '../../../src/modes/gateway/known-apps.ts';
 import { REVISION_LABEL } from '../../../src/modes/gateway/other-gateways.ts';
 import type { Overview } from '../../../src/report/admin/overview/model.ts';
 import { overviewOf } from '../../../src/report/admin/overview/overview.ts';
+import type { SeenDeletion } from './deletion-log.ts';
 import { STATE_DIRECTORY } from './disk.ts';
 import { SimulatedGatewayNode } from './gateway-node.ts';
 import { Host } from './network.ts';
@@ -56,6 +57,11 @@ export class GatewayPod {
 
   get process(): SimulatedProcess | undefined {
     return this.#container?.process;
+  }
+
+  /** The pods whose deletion the API server has shown to the gateway's current process, by their UID. */
+  get seenDeletions(): ReadonlyMap<string, SeenDeletion> {
+    return this.#container?.node.api.deletionLog.deletions ?? new Map();
   }
 
   /** Creates a pod with a new name and address. Its container does not run yet. */

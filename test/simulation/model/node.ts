@@ -3,6 +3,7 @@
 import { Disk } from './disk.ts';
 import type { AppPod } from './pod.ts';
 import type { Machine } from './process.ts';
+import type { WatchLag } from './watch-stream.ts';
 import type { World } from './world.ts';
 
 const ADDRESSES = 250;
@@ -20,6 +21,8 @@ export class ClusterNode implements Machine {
   readonly pods = new Map<string, AppPod>();
   /** Called when `pods` has changed. */
   readonly podListeners = new Set<() => void>();
+  /** The resources whose watches lag more than usual at this node's gateway. */
+  readonly watchLags = new Map<string, WatchLag>();
   #namespaces = 0;
   #lastAddress = 0;
 

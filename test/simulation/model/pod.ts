@@ -24,6 +24,8 @@ export class AppPod {
   readonly node: ClusterNode;
   readonly key: ObjectKey;
   readonly uid: string;
+  /** Every address that it has had. */
+  readonly addresses = new Set<string>();
   sandbox: Sandbox | undefined;
   /** Undefined while the app does not run. */
   member: EmbeddedMember | undefined;
@@ -39,20 +41,37 @@ export class AppPod {
     const containers = [{ name: 'app', ports: [{ name: 'gossip', containerPort: GOSSIP_PORT }] }];
     const object = { metadata, spec: { nodeName: node.name, containers }, status: { phase: 'Pending' } };
     this.uid = node.world.api.create('pods', object).metadata.uid as string;
+    node.world.appPods.set(this.uid, this);
+  }
+
+  /** Whether the API server still has its object. */
+  get exists(): boolean {
+    return this.node.world.api.get(this.key)?.metadata.uid === this.uid;
   }
 
   /** Creates a network namespace and starts the app in it. As with a real kubelet, the API server learns the address last. */
   async start(address?: string): Promise<void> {
+    await this.#startContainer(address);
+    await this.node.world.sleepBetween(100, 1_000);
+    this.#reportRunning();
+  }
+
+  /** Starts the app, and crashes the pod within a second. Unless `isListed`, the API server never learns the address. */
+  async runBriefly(isListed: boolean): Promise<void> {
     const { world } = this.node;
-    await world.sleepBetween(100, 400);
-    this.sandbox = new Sandbox(world.network, address ?? this.node.allocateAddress());
-    this.node.addPod(this);
-    await world.sleepBetween(500, 1_500);
-    this.#startApp();
-    await world.sleepBetween(100, 1_000);
-    const conditions = [{ type: 'Ready', status: 'True' }];
-    world.api.patch(this.key, { status: { phase: 'Running', podIP: this.sandbox.address, conditions } });
-    this.#publishEndpoint(this.sandbox.address);
+    await this.#startContainer();
+    await world.sleepBetween(100, 700);
+    if (isListed) this.#reportRunning();
+    await world.sleepBetween(0, 300);
+    await this.crash();
+  }
+
+  /** Removes its Kubernetes labels for a while. */
+  async removeLabels(durationMs: number): Promise<void> {
+    const { world } = this.node;
+    world.api.patch(this.key, { metadata: { labels: null } });
+    await world.sleep(durationMs);
+    world.api.patch(this.key, { metadata: { labels: this.spec.labels } });
   }
 
   /** Kills the app's process. The kubelet starts it again in the same namespace. */
@@ -84,7 +103,14 @@ export class AppPod {
     this.destroySandbox();
     await this.node.world.sleepBetween(100, 500);
     this.node.world.api.delete(this.key);
-    this.node.world.api.delete(this.#sliceKey());
+  }
+
+  /** As `kubectl delete --force` does. The object is gone at once, and the app runs on until the kubelet kills it. */
+  async forceDelete(runsOnMs: number): Promise<void> {
+    const { world } = this.node;
+    world.api.delete(this.key);
+    await world.sleep(runsOnMs);
+    this.destroySandbox();
   }
 
   /** The API server is not told. */
@@ -94,20 +120,21 @@ export class AppPod {
     this.node.removePod(this);
   }
 
-  /** Each namespace has a headless Service for gossip, with one EndpointSlice for each pod. Gateways know the rings that they do not guard from these. */
-  #publishEndpoint(address: string): void {
-    const { api } = this.node.world;
-    const { namespace, name } = this.spec;
-    const slice = {
-      metadata: { namespace, name, labels: { 'kubernetes.io/service-name': namespace } },
-      ports: [{ name: 'gossip', port: GOSSIP_PORT }],
-      endpoints: [{ addresses: [address], nodeName: this.node.name, targetRef: { kind: 'Pod', name } }],
-    };
-    if (api.patch(this.#sliceKey(), slice) === undefined) api.create('endpointslices', slice);
+  async #startContainer(wantedAddress?: string): Promise<void> {
+    const { world } = this.node;
+    await world.sleepBetween(100, 400);
+    const address = wantedAddress ?? this.node.allocateAddress();
+    this.sandbox = new Sandbox(world.network, address);
+    this.addresses.add(address);
+    world.addressOwners.set(address, [...(world.addressOwners.get(address) ?? []), this]);
+    this.node.addPod(this);
+    await world.sleepBetween(500, 1_500);
+    this.#startApp();
   }
 
-  #sliceKey(): ObjectKey {
-    return { ...this.key, resource: 'endpointslices' };
+  #reportRunning(): void {
+    const conditions = [{ type: 'Ready', status: 'True' }];
+    this.node.world.api.patch(this.key, { status: { phase: 'Running', podIP: this.sandbox?.address, conditions } });
   }
 
   #startApp(): void {

@@ -4,10 +4,12 @@ import { fieldsOf } from '../../../src/inputs/kubernetes/pod.ts';
 import { ApiRoute } from './api-client.ts';
 import { ApiServer } from './api-server.ts';
 import { Disk } from './disk.ts';
+import { EndpointController } from './endpoint-controller.ts';
 import { GatewayPod, RELEASE } from './gateway.ts';
 import { replaceGlobals } from './globals.ts';
 import type { PodNetwork } from './network.ts';
 import { ClusterNode } from './node.ts';
+import type { AppPod } from './pod.ts';
 import { SimulatedProcess } from './process.ts';
 import { Scheduler } from './scheduler.ts';
 
@@ -27,8 +29,13 @@ export class World {
   readonly network: PodNetwork = new Map();
   readonly api = new ApiServer();
   readonly apiRoute = new ApiRoute(this.api);
+  readonly endpointController = new EndpointController(this.api, this.process);
   readonly nodes = [new ClusterNode(this, 1), new ClusterNode(this, 2)];
   readonly gateways = this.nodes.map((node) => new GatewayPod(node));
+  /** Every pod of an app that has ever existed, by its UID. */
+  readonly appPods = new Map<string, AppPod>();
+  /** The pods of apps that have had each address, oldest first. */
+  readonly addressOwners = new Map<string, readonly AppPod[]>();
   readonly lines: LogLine[] = [];
   /** The chart's values under `gateway`. */
   values: object = {};
@@ -65,6 +72,12 @@ export class World {
 
   get nowMs(): number {
     return this.scheduler.nowMs;
+  }
+
+  /** `gateway.admit.cidrs` in the chart's values. */
+  get cidrs(): readonly string[] {
+    const { cidrs = [] } = fieldsOf(fieldsOf(this.values)['admit']);
+    return cidrs as readonly string[];
   }
 
   sleep(delayMs: number): Promise<void> {
