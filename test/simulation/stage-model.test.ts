@@ -35,6 +35,19 @@ t.test('a step up overrides the values, but not the spec', async (t) => {
   t.equal(allowed(model), 'accept');
 });
 
+t.test('a step up may apply if the spec that overrides it is removed at once', async (t) => {
+  const allowedWithoutSpec = (hasSettled: boolean) => {
+    const model = new StageModel('observe', 'auto');
+    model.configure({ spec: 'observe' });
+    model.settle('observe');
+    model.recordFleetStep({ direction: 'up', stage: 'accept' });
+    if (hasSettled) model.settle('observe');
+    model.configure({ spec: undefined });
+    return allowed(model);
+  };
+  t.strictSame([allowedWithoutSpec(false), allowedWithoutSpec(true)], ['observe to accept', 'observe']);
+});
+
 t.test('a step that may have moved only some fences widens the range', async (t) => {
   const model = new StageModel(undefined, 'auto');
   model.recordPossibleStep({ direction: 'down', stage: 'accept' });

@@ -127,14 +127,16 @@ export class StageModel {
 
   /** The steps that may be in force after `step`. */
   #outcomesOf(step: ManualStep): (ManualStep | undefined)[] {
-    const isAboveGoal = !this.#configured.has('spec') && isBelow(this.#configuredGoal(), step.stage);
+    const hasSpec = this.#configured.has('spec');
+    const isAboveGoal = isBelow(this.#configuredGoal(), step.stage);
     if (step.direction === 'down') {
       // A ring that was raised above its goal and is lowered only a little stays raised.
-      return isAboveGoal && this.mayHaveStep('up') ? [step, { direction: 'up', stage: step.stage }] : [step];
+      return isAboveGoal && !hasSpec && this.mayHaveStep('up') ? [step, { direction: 'up', stage: step.stage }] : [step];
     }
     // A step up withdraws a step down. It lasts only if it goes above the goal, and until another stage is configured.
     if (!isAboveGoal) return [undefined];
-    return this.#isConfigurationSpreading ? [step, undefined] : [step];
+    // The spec overrides it, but it applies if the spec is removed before the leader has lowered the ring again.
+    return hasSpec || this.#isConfigurationSpreading ? [step, undefined] : [step];
   }
 
   #goalWith(step: ManualStep | undefined): Stage {
