@@ -426,16 +426,16 @@ groups:
           severity: warning
         annotations:
           summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: A node's gateway is not responding to the leader, so the ring cannot advance."
-          description: Run `ringfence status` for the details. Check the node and its gateway's log. Also check that gateways can reach each other's admin port.
+          description: Run `ringfence status` for the details. Check the node, its gateway's log, and that gateways can reach each other's admin port.
           runbook_url: docs/oncall/findings.md#ringfencenodesilent
       - alert: RingfencePortNotFenced
-        expr: max by (cluster, ring, code) (ringfence_finding{code=~"gossip_past_fence|peer_port_not_fenced|port_not_fenced"})
+        expr: max by (cluster, ring, code) (ringfence_finding{code=~"gossip_past_fence|gossip_port_differs|peer_port_not_fenced|port_not_fenced"})
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: {{ if eq $labels.code \"gossip_past_fence\" }}Gossip bypasses the fence, because the app advertises its own port (listen mode), or runs as the wrong user (transparent mode).{{ end }}{{ if eq $labels.code \"peer_port_not_fenced\" }}Connections to a member's port bypass the sender's fence.{{ end }}{{ if eq $labels.code \"port_not_fenced\" }}Gossip uses an unfenced port, so rings can merge through it.{{ end }}"
-          description: Run `ringfence status` for the details. {{ if eq $labels.code "gossip_past_fence" }}In listen mode, configure the app to advertise the fence's port. On a host, set `transparent.host.user` to the app's user. Never run the app with the fence's uid.{{ end }}{{ if eq $labels.code "peer_port_not_fenced" }}Add the port to the sender's `transparent.peerPorts`.{{ end }}{{ if eq $labels.code "port_not_fenced" }}Use the fenced port, or add the other to `transparent.peerPorts`. Exclude gossip ports from any service mesh.{{ end }}
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: {{ if eq $labels.code \"gossip_past_fence\" }}Gossip bypasses the fence: the app advertises its own port, or runs as the wrong user.{{ end }}{{ if eq $labels.code \"gossip_port_differs\" }}The app gossips on another port than its pod declares.{{ end }}{{ if eq $labels.code \"peer_port_not_fenced\" }}Connections to a member's port bypass the sender's fence.{{ end }}{{ if eq $labels.code \"port_not_fenced\" }}Gossip uses an unfenced port, so rings can merge through it.{{ end }}"
+          description: Run `ringfence status` for the details. {{ if eq $labels.code "gossip_past_fence" }}Advertise the fence's port, or correct `transparent.host.user`.{{ end }}{{ if eq $labels.code "gossip_port_differs" }}Set the pod annotation `ringfence.dev/port`.{{ end }}{{ if eq $labels.code "peer_port_not_fenced" }}Add the port to the sender's `transparent.peerPorts`.{{ end }}{{ if eq $labels.code "port_not_fenced" }}Use the fenced port, or add the other to `transparent.peerPorts`. Exclude gossip ports from any service mesh.{{ end }}
           runbook_url: docs/oncall/findings.md#ringfenceportnotfenced
       - alert: RingfenceMemberUnreachable
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"member_unreachable"})
@@ -578,7 +578,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: {{ if eq $labels.code \"spec_refused\" }}The GossipRing's spec is invalid.{{ end }}{{ if eq $labels.code \"kernel_unsupported\" }}A node's kernel lacks a module that the nftables rules need. Pods on that node have no fence, so the ring cannot advance.{{ end }}{{ if eq $labels.code \"held_down\" }}Someone manually lowered the ring below its configured stage.{{ end }}"
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: {{ if eq $labels.code \"spec_refused\" }}The GossipRing's spec is invalid.{{ end }}{{ if eq $labels.code \"kernel_unsupported\" }}A node's kernel lacks an nftables module, so its pods have no fence and the ring cannot advance.{{ end }}{{ if eq $labels.code \"held_down\" }}Someone manually lowered the ring below its configured stage.{{ end }}"
           description: Run `ringfence status` for the details. {{ if eq $labels.code "spec_refused" }}Correct the spec.{{ end }}{{ if eq $labels.code "kernel_unsupported" }}Load the module, or move the pods to another OS image.{{ end }}{{ if eq $labels.code "held_down" }}Advance it with `ringfence stage --fleet`, or configure the lower stage.{{ end }}
           runbook_url: docs/oncall/findings.md#ringfenceringstalled
       - alert: RingfenceStagesApart

@@ -27,7 +27,7 @@ t.test('inbound traffic does not hide the wrong user', { skip }, async (t) => {
   await t.resolves(notReady(fence, /has uid 1 \(daemon\)/));
   matches(t, await fence.run('await'), { ok: true }, '/startupz succeeds');
   matches(t, await fence.run('status', '--exit-code'), { ok: false, output: /bypasses the fence.*\(daemon\)/s });
-  matches(t, await fence.run('stage', 'label'), { ok: false, output: /bypasses the fence/ });
+  matches(t, await fence.run('stage', 'label'), { ok: false, output: /bypasses\s+the\s+fence/ });
   matches(t, await fence.run('stage', 'observe'), { ok: true });
 
   await ours.app.kill();

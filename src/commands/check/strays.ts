@@ -78,7 +78,7 @@ export function findStrays({ survey, watched, searched }: StrayFacts): readonly 
     const { pod } = known;
     const peers = peersByPod.get(pod.uid);
     if (peers === undefined || !pod.running || pod.leaving) continue;
-    for (const uncovered of uncoveredPorts(pod, peers)) {
+    for (const uncovered of uncoveredPorts(pod, peers).filter(({ isReplaced }) => !isReplaced)) {
       const why = `has a second gossip port without a fence. ${adviceForGateway(known, uncovered)}`;
       strays.push({ pod, port: uncovered.port, kind: 'second_port', why, isExempt: false });
     }

@@ -20,6 +20,7 @@ import { type CheckFinding, findingOf, rankOf, type Verdict } from './finding.ts
 import { type InstanceFacts, type InstanceVerdict, judgeInstances } from './instances.ts';
 import { allAloneText } from './joining.ts';
 import { labelFindings, labelsOf } from './labels.ts';
+import { movedPortTexts } from './moved-ports.ts';
 import { isOwn, ownerOfInstance, ownerOfMember } from './owners.ts';
 import type { ListedMember } from './pages.ts';
 import { partitionVerdict } from './partitions.ts';
@@ -73,7 +74,9 @@ function checkRing(ring: CheckedRing, cluster: Cluster): RingCheck {
   const notForeign = owners.filter(({ owner }) => owner === undefined).map(({ member }) => member);
   const mergedWith = [...new Set(foreign.flatMap(({ owner }) => owner ?? []))].sort();
   const { unread, idle } = silentPods(ring, listed, cluster);
-  const stage = cluster.stages.get(ring.cluster);
+  const movedPorts = movedPortTexts(readers, cluster);
+  // Fences on the wrong port protect nothing, whatever their stage.
+  const stage = movedPorts.length > 0 ? undefined : cluster.stages.get(ring.cluster);
   const members = readers.length + unread.length;
   const advertised = judgeAdvertised(readers, notForeign, members);
   // Leave out members that advertise a wrong address. That address already explains why such a member is isolated from
@@ -103,6 +106,8 @@ function checkRing(ring: CheckedRing, cluster: Cluster): RingCheck {
     find('members_missing', 'Not all of its members list each other. If pods are starting, check again in a minute.');
   }
   const status = cluster.statuses?.find((one) => one.ring === ringIdOf(ring));
+  // Without gateways, a wrong container port does no harm yet, so it is only a note.
+  if (status !== undefined) for (const text of movedPorts) find('gossip_port_differs', text);
   const reported = status === undefined ? [] : reportedProblems(status);
   const instances = judgeStore(ring, cluster, listed, [...findings, ...reported]);
   findings.push(...instances.findings);
@@ -142,7 +147,7 @@ function checkRing(ring: CheckedRing, cluster: Cluster): RingCheck {
     mergedWith: [...new Set([...mergedWith, ...instances.owners])].sort(),
     parts: parts.length > 1 ? parts : [],
     findings,
-    notes: [...(ring.whyUnselected ?? []), ...instances.notes],
+    notes: [...(ring.whyUnselected ?? []), ...(status === undefined ? movedPorts : []), ...instances.notes],
   };
 }
 

@@ -53,6 +53,25 @@ export interface LocalPodState {
   readonly why: string | undefined;
   /** The errors in the pod's settings, in the same form as `why`. */
   readonly faults: readonly string[];
+  /** Set if nothing listens on the gossip port of one of the pod's rings, but the pod listens on other ports. */
+  readonly otherPorts?: OtherPorts;
+}
+
+export interface OtherPorts {
+  /** The ring whose gossip port is closed. */
+  readonly ring: string;
+  /** The TCP ports on which the pod listens without declaring them. */
+  readonly undeclared: readonly number[];
+  /** Set if one of the pod's ports appears to carry the ring's gossip. */
+  readonly moved: MovedPort | undefined;
+}
+
+/** An app gossips on the port `actual`, but its pod's spec or annotation gives the port `expected`. */
+export interface MovedPort {
+  readonly expected: number;
+  readonly actual: number;
+  /** The value of the annotation `port` that fixes this. */
+  readonly annotation: string;
 }
 
 /**

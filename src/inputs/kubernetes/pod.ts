@@ -41,6 +41,8 @@ export interface Pod {
   readonly containers: readonly Container[];
   /** The ports that the kubelet probes by HTTP or gRPC, if there are any. */
   readonly httpPorts?: readonly number[];
+  /** The gossip port that the command line of Loki, Tempo or Mimir sets. Most charts set it in a file instead. */
+  readonly bindPort?: number;
   readonly mesh?: MeshSettings;
   /** Set if the pod has the init container that waits for its fence (AWAIT_CONTAINER). */
   readonly awaitsFence?: true;
@@ -86,6 +88,7 @@ export function readPod(object: unknown): Pod | undefined {
   const addresses = [podIP, ...listOf(podIPs).map((entry) => fieldsOf(entry)['ip'])].flatMap(readAddress);
   const running = [...sidecars, ...listOf(containers)];
   const httpPorts = [...new Set(running.flatMap(readHttpPorts))];
+  const [bindPort] = running.flatMap(readBindPort);
   const hostEndpoints = readHostEndpoints(running, status);
   const unschedulable = readUnschedulable(affinity, conditions);
   const mesh = readMeshSettings(textsOf(labels), textsOf(annotations));
@@ -106,6 +109,7 @@ export function readPod(object: unknown): Pod | undefined {
     leaving: typeof deletionTimestamp === 'string',
     containers: running.map(readContainer),
     ...(httpPorts.length > 0 && { httpPorts }),
+    ...(bindPort !== undefined && { bindPort }),
     ...(mesh && { mesh }),
     ...(listOf(initContainers).some((one) => fieldsOf(one)['name'] === AWAIT_CONTAINER) && { awaitsFence: true }),
     ...(running.some(isPrivileged) && { isPrivileged: true }),
@@ -194,6 +198,14 @@ function readHttpPorts(container: unknown): readonly number[] {
     if (typeof port !== 'string') return typeof port === 'number' ? port : [];
     return readContainer(container).ports.find(({ name }) => name === port)?.port ?? [];
   });
+}
+
+function readBindPort(container: unknown): readonly number[] {
+  const { command, args } = fieldsOf(container);
+  const line = [...listOf(command), ...listOf(args)].map(textOf).join(' ');
+  // If a flag is repeated, the last value applies.
+  const port = Number([...line.matchAll(/(?:^|\s)--?memberlist\.bind-port[= ](\S+)/g)].at(-1)?.[1]);
+  return Number.isInteger(port) && port > 0 && port <= 65_535 ? [port] : [];
 }
 
 /** Returns the address, normalised by formatAddress, or an empty list if `ip` is not an address. */

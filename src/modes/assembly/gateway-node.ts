@@ -6,6 +6,7 @@ import type { WritableApi } from '../../inputs/kubernetes/api.ts';
 import type { InspectionScheduler } from '../../proxy/inspection/scheduler.ts';
 import type { AdminOptions, AdminServer } from '../../report/admin/server.ts';
 import type { ProcessState } from '../../report/admin/state.ts';
+import type { PodSockets } from '../gateway/moved-port.ts';
 import type { NetnsListener, NetworkNamespaces } from '../gateway/node/network-namespaces.ts';
 import type { PodKernel } from '../gateway/node/pod-kernel.ts';
 import type { ConfigWatch } from '../run/reload.ts';
@@ -30,6 +31,8 @@ export interface GatewayNode {
   readCniResults(): Promise<string>;
   /** Whether a process in the pod listens on the TCP port. Undefined if that is unknown. */
   listens(file: string, port: number): boolean | undefined;
+  /** Returns the pod's sockets. Undefined if they cannot be read. */
+  readSockets(file: string): PodSockets | undefined;
   /** Opens the pod's network namespace. Throws if the namespace cannot be entered. */
   openPod(file: string): PodKernel;
   /** Serves the admin API at the gateway's own address. Rejects with an AdminStartError. */

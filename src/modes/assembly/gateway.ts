@@ -184,6 +184,7 @@ export class GatewayAssembly {
       isCoordinated: installation !== undefined,
       cluster: cluster.snapshot,
       listens: (file, port) => node.listens(file, port),
+      readSockets: (file) => node.readSockets(file),
       previousPods: {
         pods: cluster.previousPods.filter((pod) => pod.node === nodeName),
         removeRules: async (file) => removeGatewayRules(node.openPod(file)),

@@ -6,10 +6,13 @@
 import type { FenceState } from '../../control/fence/state.ts';
 import { START_WITHIN_MS } from '../../control/fence/unused-port.ts';
 import { otherProtocolOf } from '../../control/ring/health-problems.ts';
+import type { OtherPorts } from '../../control/telemetry/gateway-state.ts';
 import { HTTP2_TEXT } from '../../core/protocol/not-gossip.ts';
 import type { FenceConfig, TransparentMode } from '../../inputs/config/resolve.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { knownAppOf } from './known-apps.ts';
+import type { Membership } from './membership.ts';
+import { GossipPortSearch, movedPortOf, READ_INTERVAL_MS, type SocketReader } from './moved-port.ts';
 import type { PodFacts, PodPlan } from './plan.ts';
 
 /**
@@ -27,6 +30,11 @@ const NEW_POD_CHECK_INTERVAL_MS = 500;
  */
 export type ListenerCheck = (file: string, port: number) => boolean | undefined;
 
+export interface PortChecks {
+  readonly listens: ListenerCheck;
+  readonly readSockets: SocketReader;
+}
+
 type PlannedPod = PodFacts & { readonly plan: PodPlan };
 
 /**
@@ -35,7 +43,8 @@ type PlannedPod = PodFacts & { readonly plan: PodPlan };
  */
 export class AppPorts {
   readonly file: string | undefined;
-  readonly #listens: ListenerCheck;
+  readonly #checks: PortChecks;
+  #search = new GossipPortSearch();
   readonly #isOpen = new Map<number, boolean>();
   readonly #http2 = new Set<number>();
   readonly #discoveredMs: number;
@@ -50,10 +59,11 @@ export class AppPorts {
    */
   #isStarting = false;
   #nextCheckMs = 0;
+  #nextSearchMs = 0;
 
-  constructor(file: string | undefined, listens: ListenerCheck, nowMs: number) {
+  constructor(file: string | undefined, checks: PortChecks, nowMs: number) {
     this.file = file;
-    this.#listens = listens;
+    this.#checks = checks;
     this.#discoveredMs = nowMs;
   }
 
@@ -65,7 +75,41 @@ export class AppPorts {
     const wasStarting = this.#isStarting;
     if (planned.pod.ready !== true) this.#notReadyAtMs = nowMs;
     this.#isStarting = planned.origin?.siblingOf !== undefined && nowMs - this.#notReadyAtMs < START_WITHIN_MS;
-    return this.#checkPorts(planned, fences, nowMs) || this.#isStarting !== wasStarting;
+    const havePortsChanged = this.#checkPorts(planned, fences, nowMs);
+    const hasFoundPort = this.#searchGossipPort(planned, fences, nowMs);
+    return havePortsChanged || hasFoundPort || this.#isStarting !== wasStarting;
+  }
+
+  /** If a member's gossip port is closed, looks for gossip on its other ports. Returns true when it finds some. */
+  #searchGossipPort({ pod, origin, plan }: PlannedPod, fences: readonly FenceState[], nowMs: number): boolean {
+    // Most siblings, such as caches, are not members. A hostNetwork pod shares its sockets with the whole node.
+    if (this.file === undefined || origin?.siblingOf !== undefined || pod.hostNetwork) return false;
+    if (nowMs < this.#nextSearchMs || this.#closedRing(plan) === undefined) return false;
+    this.#nextSearchMs = nowMs + READ_INTERVAL_MS;
+    if (fences.length > 0 && fences.every(isIdleInGossipingRing)) {
+      this.#search = new GossipPortSearch();
+      return false;
+    }
+    if (this.#search.found() !== undefined) return false;
+    const sockets = this.#checks.readSockets(this.file);
+    if (sockets !== undefined) this.#search.record(pod, plan.rings ?? [], sockets);
+    return this.#search.found() !== undefined;
+  }
+
+  #closedRing({ rings = [] }: PodPlan): Membership | undefined {
+    return rings.find(({ port, isExtra }) => !isExtra && this.#isOpen.get(port) === false);
+  }
+
+  /** Returns the ports that the pod listens on instead of its gossip port, if there are any. */
+  otherPorts(plan: PodPlan): OtherPorts | undefined {
+    const ring = this.#closedRing(plan);
+    const { rings = [] } = plan;
+    const actual = this.#search.found();
+    const undeclared = this.#search.undeclared();
+    if (ring === undefined || (actual === undefined && undeclared.length === 0)) return undefined;
+    // The annotation `extra-ports` may have given that port a fence in the meantime.
+    const isUnfenced = actual !== undefined && rings.every(({ port }) => port !== actual);
+    return { ring: ring.cluster, undeclared, moved: isUnfenced ? movedPortOf(ring.port, actual, rings) : undefined };
   }
 
   #checkPorts({ pod, origin, plan }: PlannedPod, fences: readonly FenceState[], nowMs: number): boolean {
@@ -77,7 +121,7 @@ export class AppPorts {
     let hasChanged = false;
     for (const { port } of plan.rings ?? []) {
       const before = this.#isOpen.get(port);
-      const isOpen = before || this.#listens(this.file, port);
+      const isOpen = before || this.#checks.listens(this.file, port);
       if (isOpen === undefined || isOpen === before) continue;
       this.#isOpen.set(port, isOpen);
       hasChanged = true;
@@ -113,7 +157,8 @@ export class AppPorts {
    * - A sibling is a pod that was selected only because it is in the same Helm release as some members. It normally
    *   gets a fence only once it listens on the gossip port.
    * - A pod of an app that Ringfence recognises gets its fence immediately. It loses the fence if it becomes ready
-   *   without listening. For example, Alertmanager does not listen if it has only one replica.
+   *   without listening. For example, Alertmanager does not listen if it has only one replica. If it gossips on
+   *   another port, it keeps the fence, so that its ring can report that.
    * - Some recognised apps have components that never gossip (`hasIdlePods`). The pods of those apps keep their fences.
    * - An explicitly selected pod keeps its fence.
    *
@@ -123,7 +168,7 @@ export class AppPorts {
     // Whether the app may still open its gossip port. Normally that is so only until the pod is ready. But after a node
     // reboots, the pod file (the gateway's cache on disk) and the API server still report a pod as ready before its app
     // has started. So if the ring is above `observe`, readiness is ignored and the pod keeps its fence.
-    const mayOpen = pod.ready !== true || isAdvanced;
+    const mayOpen = pod.ready !== true || isAdvanced || this.#search.found() !== undefined;
     const fences = plan.fences.filter((fence) => this.#needsFence(pod, origin, portOf(fence), mayOpen));
     if (fences.length === plan.fences.length) return plan;
     if (fences.length > 0) return { ...plan, fences, fixedSettings: `${plan.fixedSettings} ${fences.map(portOf)}` };
@@ -154,6 +199,14 @@ export class AppPorts {
 function carriesOnlyHttp2(fence: FenceState): boolean {
   const { machine } = fence.adoption;
   return !machine.starting() && machine.stage() === 'observe' && otherProtocolOf(fence) === HTTP2_TEXT;
+}
+
+/**
+ * A member on another port would still dial the ring's gossiping members, and its fence would see that. So this pod
+ * really is idle, even if a container such as a log shipper listens on a port that looks like a gossip port.
+ */
+function isIdleInGossipingRing({ adoption: { unusedPort } }: FenceState): boolean {
+  return unusedPort.isUnused() && unusedPort.ringStages().length > 0;
 }
 
 function portOf({ mode }: FenceConfig): number {

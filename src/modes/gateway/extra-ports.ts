@@ -27,6 +27,8 @@ export interface UncoveredPort {
    * as an Alertmanager component. The gateway reports such a port only after it has seen the pod listening there.
    */
   readonly isListed: boolean;
+  /** Set if the annotation `port` replaces this listed port, so that the pod probably does not use it. */
+  readonly isReplaced?: boolean;
   /** Whether this is Consul's WAN port, for gossip between datacenters. It is normal to leave that port unfenced. */
   readonly isWan: boolean;
 }
@@ -35,9 +37,20 @@ export function uncoveredPorts(pod: Pod, rings: readonly Pick<Membership, 'port'
   const found = new Map<number, UncoveredPort>();
   if (pod.labels[COMPONENT_LABEL] === 'alertmanager')
     found.set(ALERTMANAGER_PORT, { port: ALERTMANAGER_PORT, isListed: false, isWan: false });
+  const isReplaced = isDeclaredPortReplaced(pod, rings);
   for (const { name, port } of likelyGossipPorts(pod))
-    found.set(port, { port, isListed: true, isWan: CONSUL_WAN_PORT_NAME.test(name) });
+    found.set(port, { port, isListed: true, isReplaced, isWan: CONSUL_WAN_PORT_NAME.test(name) });
   return [...found.values()].filter(({ port }) => isFenceable(pod, port, rings)).slice(0, PORTS_PER_POD_MAX);
+}
+
+/**
+ * Whether the annotation `port` replaces the pod's only declared gossip port with an undeclared one. Some charts keep
+ * declaring the default port after the app has moved (moved-port.ts).
+ */
+function isDeclaredPortReplaced(pod: Pod, rings: readonly Pick<Membership, 'port'>[]): boolean {
+  const declared = pod.containers.flatMap(({ ports }) => ports.map(({ port }) => port));
+  const likely = new Set(likelyGossipPorts(pod).map(({ port }) => port));
+  return 'port' in pod.annotations && likely.size === 1 && rings.every(({ port }) => !declared.includes(port));
 }
 
 function isFenceable(pod: Pod, port: number, rings: readonly Pick<Membership, 'port'>[]): boolean {

@@ -9,6 +9,7 @@ import { oneLine } from '../../base/process/exit.ts';
 import type { FenceStart } from '../../control/adoption/first-stage.ts';
 import type { Fence } from '../../control/fence/fence.ts';
 import type { Rings } from '../../control/ring/rings.ts';
+import type { OtherPorts } from '../../control/telemetry/gateway-state.ts';
 import type { Log } from '../../control/telemetry/log/log.ts';
 import { TRY_AGAIN_MS } from '../../inputs/config/reload.ts';
 import type { FenceConfig } from '../../inputs/config/resolve.ts';
@@ -18,7 +19,7 @@ import { StartError } from '../../proxy/contract.ts';
 import { takenText } from '../../proxy/transparent/kernel/port-watch.ts';
 import type { Family } from '../../proxy/transparent/syscalls.ts';
 import type { AppNamings } from './app-namings.ts';
-import { AppPorts, type ListenerCheck } from './app-ports.ts';
+import { AppPorts, type PortChecks } from './app-ports.ts';
 import { fenceStarts } from './fence-starts.ts';
 import type { Guard } from './guard.ts';
 import { appIdOf } from './known-apps.ts';
@@ -51,10 +52,9 @@ const OPEN_CONCURRENCY = 4;
  */
 const UNFENCEABLE_CODES = ['other_fence', 'routing_clash', 'rules_harm'];
 
-export interface PodReconcilerOptions {
+export interface PodReconcilerOptions extends PortChecks {
   readonly namespaces: Pick<NetworkNamespaces, 'find' | 'has'>;
   readonly addresses: Pick<NodeAddresses, 'addressesOf' | 'pollFor' | 'ownersOf'>;
-  readonly listens: ListenerCheck;
   /** The registry of running fences. */
   readonly rings: Pick<Rings<Fence>, 'add' | 'remove'>;
   readonly clock: Clock;
@@ -116,6 +116,8 @@ export interface LocalPod {
   readonly isOnlyStagePending?: true;
   /** Set if the pod has no fence because nothing listens on its gossip ports. */
   readonly hasNoListener?: true;
+  /** Set if the pod has a fence, but listens on other ports instead of that fence's port. */
+  readonly otherPorts?: OtherPorts;
   /** Set if the pod has no fence because another program intercepts its gossip port. No gateway could fence it. */
   readonly isPortTaken?: true;
   /**
@@ -216,11 +218,12 @@ export class PodReconciler {
 
   /** Stores the pod's latest plan, which `reconcile` then applies. */
   setPlan(one: PlannedPod, listedPorts: ListedPorts): void {
-    const { clock, namespaces, appNamings, listens } = this.#options;
+    const { clock, namespaces, appNamings } = this.#options;
     const file = netnsPathOf(one.pod, this.#guard, namespaces);
     // A failure in the previous namespace is irrelevant to the new one, so retry immediately.
     if (file !== this.#desired?.file) this.#notBeforeMs = 0;
-    if (this.#ports === undefined || this.#ports.file !== file) this.#ports = new AppPorts(file, listens, clock.now());
+    if (this.#ports === undefined || this.#ports.file !== file)
+      this.#ports = new AppPorts(file, this.#options, clock.now());
     this.#ports.check(one, this.fences, clock.now());
     const plan = this.#ports.dropUnneededFences(one, appNamings.get(appIdOf(one.pod))?.isAdvanced);
     const settings = this.#desired?.plan === plan ? this.#desired.settings : JSON.stringify(configsOf(plan));
@@ -256,7 +259,15 @@ export class PodReconciler {
     if (this.#guard !== undefined) {
       const isOnlyStagePending =
         pendingSettings !== undefined && differsOnlyInStage(this.#guard.fences, configsOf(plan));
-      return { pod, plan, why: undefined, pendingSettings, ...(isOnlyStagePending && { isOnlyStagePending }) };
+      const otherPorts = this.#ports?.otherPorts(plan);
+      return {
+        pod,
+        plan,
+        why: undefined,
+        pendingSettings,
+        ...(isOnlyStagePending && { isOnlyStagePending }),
+        ...(otherPorts && { otherPorts }),
+      };
     }
     const noFile = file === undefined ? 'has no network namespace on this node yet' : 'is getting its fence';
     const why = plan.skipped?.why ?? this.#problem ?? noFile;

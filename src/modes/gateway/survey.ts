@@ -1,10 +1,12 @@
 /** Groups the selected pods by ring, and predicts which get a fence and why the others do not. No I/O. */
+import type { MovedPort } from '../../control/telemetry/gateway-state.ts';
 import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
 import type { FenceConfig } from '../../inputs/config/resolve.ts';
 import type { Namespace } from '../../inputs/kubernetes/namespace-watch.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { adviceForGateway, uncoveredPorts } from './extra-ports.ts';
 import { APP_NAME_LABEL } from './known-apps.ts';
+import { movedPortOf, portInArguments } from './moved-port.ts';
 import { forecastPod, type PodFacts, type PodOrigin, type PodPlan } from './plan.ts';
 import { selectPods } from './selection.ts';
 
@@ -92,8 +94,19 @@ export function surveyPods(pods: readonly PodFacts[], gateway: GatewayFile, node
 }
 
 function listedUnfencedPorts(known: PodFacts, { rings = [], fences }: PodPlan): SurveyedPod['unfencedPorts'] {
-  const listed = fences.length === 0 ? [] : uncoveredPorts(known.pod, rings).filter(({ isListed }) => isListed);
+  const listed =
+    fences.length === 0
+      ? []
+      : uncoveredPorts(known.pod, rings).filter(({ isListed, isReplaced }) => isListed && !isReplaced);
   return listed.map((one) => ({ port: one.port, isWan: one.isWan, advice: adviceForGateway(known, one) }));
+}
+
+/** Predicts from a member's command line that its fence would be on the wrong port. */
+export function predictMovedPort({ pod, plan: { rings = [], fences } }: SurveyedPod): MovedPort | undefined {
+  const [ring] = rings;
+  const actual = portInArguments(pod, rings);
+  if (ring === undefined || actual === undefined || fences.length === 0) return undefined;
+  return movedPortOf(ring.port, actual, rings);
 }
 
 export function qualifiedName({ namespace, name }: Pick<Pod, 'namespace' | 'name'>): string {

@@ -65,7 +65,7 @@ function escapeRingName(cluster: string): string {
   return escapeText(cluster, Buffer.byteLength(cluster));
 }
 
-function podState({ pod, plan, pendingSettings, isPortTaken, why }: LocalPod): LocalPodState {
+function podState({ pod, plan, pendingSettings, isPortTaken, why, otherPorts }: LocalPod): LocalPodState {
   const expectsFence = plan.fences.length > 0 && !isPortTaken;
   const state = why === undefined ? 'fenced' : expectsFence ? 'waiting' : 'alone';
   // A pod keeps its fence when its settings become invalid. Its state then stays `fenced`, so list the error in
@@ -79,5 +79,6 @@ function podState({ pod, plan, pendingSettings, isPortTaken, why }: LocalPod): L
     faults: [...misconfiguration, ...(pendingSettings === undefined ? [] : [pendingSettings]), ...plan.warnings].map(
       (fault) => escapeText(fault, TEXT_MAX_BYTES),
     ),
+    ...(otherPorts && { otherPorts: { ...otherPorts, ring: escapeRingName(otherPorts.ring) } }),
   };
 }

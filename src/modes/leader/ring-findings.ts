@@ -113,7 +113,8 @@ function unsupportedKernels(nodes: readonly NodeFacts[]): Finding[] {
 function coverageFinding({ ring, nodes, hasOptedOut }: RingFacts): Finding | undefined {
   const isUnfenced = nodes.every(({ report }) => report === undefined);
   if (isUnfenced && hasOptedOut) return found('opted_out', { ring });
-  if (nodes.length > 0 && nodes.every(({ isIdle }) => isIdle)) return found('no_gossip', { ring });
+  const gossipsElsewhere = nodes.some(({ report }) => report?.verdict.code === 'gossip_port_differs');
+  if (nodes.length > 0 && nodes.every(({ isIdle }) => isIdle) && !gossipsElsewhere) return found('no_gossip', { ring });
   const description = describeUnresponsive(nodes);
   if (description !== undefined)
     return found('node_silent', { ring, nodes: unresponsiveNodes(nodes).length, silence: description });

@@ -28,11 +28,8 @@ const ADDRESS_AT = HEADER_BYTES + 8;
 const QUEUED_AT = HEADER_BYTES + 56;
 const BACKLOG_AT = HEADER_BYTES + 60;
 const UID_AT = HEADER_BYTES + 64;
-/** The kernel splits a longer response into parts that fit this buffer. */
+/** A port has one or two listeners, and this buffer fits dozens. */
 const answer = Buffer.alloc(16 * 1024);
-
-/** In place of a port, selects the listeners on all ports. */
-export const ANY_PORT = 0;
 
 export interface Listener {
   readonly address: string;

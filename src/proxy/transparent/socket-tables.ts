@@ -1,12 +1,15 @@
-/** Finds the listeners on a TCP port, even if the kernel lacks the module tcp_diag, which listeners.ts needs. */
+/** Reads the socket tables in /proc. They are slower than listeners.ts, but do not need the kernel module tcp_diag. */
 import { closeSync, openSync, readFile } from 'node:fs';
 import { promisify } from 'node:util';
+import type { Endpoint } from '../contract.ts';
 import type { Network } from '../network.ts';
-import { ANY_PORT, addressOf, type Listener, listenersOn } from './listeners.ts';
+import { addressOf, type Listener, listenersOn } from './listeners.ts';
 import { inNamespace, loadSyscalls } from './syscalls.ts';
 
 export const TABLES = ['/proc/thread-self/net/tcp', '/proc/thread-self/net/tcp6'] as const;
-const LISTEN = '0A';
+export const UDP_TABLES = ['/proc/thread-self/net/udp', '/proc/thread-self/net/udp6'] as const;
+/** Values of the column `st`. A UDP socket that receives from anyone is `unconnected`. */
+export const SOCKET_STATE = { timeWait: '06', unconnected: '07', listen: '0A' } as const;
 const ENDPOINT = /^([0-9A-F]{8}|[0-9A-F]{32}):([0-9A-F]{4})$/;
 
 export type ListeningSocket = Omit<Listener, 'isFull'>;
@@ -38,14 +41,32 @@ async function readThere(network: Network, file: string): Promise<string> {
 
 /** Returns the listeners on `port` in the text of one socket table. */
 export function listenersIn(table: string, port: number): ListeningSocket[] {
+  return socketsIn(table, SOCKET_STATE.listen)
+    .filter(({ local }) => local.port === port)
+    .map(({ local, uid }) => ({ ...local, uid }));
+}
+
+export interface SocketRow {
+  readonly local: Endpoint;
+  readonly remote: Endpoint;
+  readonly uid: number;
+}
+
+/** Returns the sockets that are in `state`, from the text of one socket table. */
+export function socketsIn(table: string, state: string): SocketRow[] {
   return table.split('\n').flatMap((line) => {
     // sl local_address rem_address st tx:rx tr:when retrnsmt uid …
-    const [, local = '', , state, , , , uid] = line.trim().split(/\s+/);
-    const [, addressHex, portHex] = ENDPOINT.exec(local) ?? [];
-    if (state !== LISTEN || addressHex === undefined || portHex === undefined) return [];
-    // The kernel prints an address as 32-bit words in the CPU's byte order, and all supported CPUs are little-endian.
-    const address = addressOf(Buffer.from(addressHex, 'hex').swap32());
-    const socket = { address, port: Number.parseInt(portHex, 16), uid: Number(uid) };
-    return port === ANY_PORT || socket.port === port ? [socket] : [];
+    const [, localText = '', remoteText = '', rowState, , , , uid] = line.trim().split(/\s+/);
+    if (rowState !== state) return [];
+    const local = readEndpoint(localText);
+    const remote = readEndpoint(remoteText);
+    return local && remote ? [{ local, remote, uid: Number(uid) }] : [];
   });
+}
+
+function readEndpoint(text: string): Endpoint | undefined {
+  const [, addressHex, portHex] = ENDPOINT.exec(text) ?? [];
+  if (addressHex === undefined || portHex === undefined) return undefined;
+  // The kernel prints an address as 32-bit words in the CPU's byte order, and all supported CPUs are little-endian.
+  return { address: addressOf(Buffer.from(addressHex, 'hex').swap32()), port: Number.parseInt(portHex, 16) };
 }

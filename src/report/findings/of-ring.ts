@@ -7,6 +7,7 @@ import { type Finding, found, ranked } from './finding.ts';
 import { natFinding, unexplainedSplit } from './of-addresses.ts';
 import { cutOffFacts } from './of-cut-off.ts';
 import { healthFindings, missedPortsFinding } from './of-health.ts';
+import { idleFinding, movedPortFinding } from './of-ports.ts';
 import { clustersOf, clustersOfInstances, foreignMembersIn, type RingReading, whoAt } from './reading.ts';
 
 /**
@@ -24,8 +25,8 @@ type AliveMembers = readonly ClassifiedMember[];
  */
 export function gossipFindings(reading: RingReading): Finding[] {
   const { cluster: ring, doubt } = reading;
-  const { isIdle, port, knowsGossipingFence } = reading.lowest;
-  if (isIdle) return [found('idle', { ring, port, othersGossip: knowsGossipingFence })];
+  const moved = movedPortFinding(reading);
+  if (reading.lowest.isIdle) return [moved ?? idleFinding(reading)];
   const alive = reading.members.filter(isPresent);
   const cutOff = cutOffFacts(reading).map((facts) => found('cut_off', facts));
   const faults = ranked([
@@ -33,6 +34,7 @@ export function gossipFindings(reading: RingReading): Finding[] {
     // If the pods may form several separate rings, do not report a split, because nobody should join those rings.
     doubt === undefined ? split(reading) : found('several_rings', { ring, why: doubt }),
     bypassed(reading),
+    moved,
     ...otherKeys(reading),
     missedPortsFinding(reading),
     // A cut-off member can cause the same symptoms as any health problem, so suppress the health findings while a

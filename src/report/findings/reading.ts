@@ -4,7 +4,7 @@ import type { SuspectInstance } from '../../control/ring/deviations.ts';
 import type { ClassifiedMember } from '../../control/ring/members.ts';
 import type { RingPod } from '../../control/ring/orphans.ts';
 import { foreignNameKey, type RingReport } from '../../control/ring/report.ts';
-import type { GatewayState } from '../../control/telemetry/gateway-state.ts';
+import type { GatewayState, OtherPorts } from '../../control/telemetry/gateway-state.ts';
 import { type PeerText, peerTextOf } from '../../control/telemetry/peer-text.ts';
 import { isAliveOrSuspect } from '../../core/gossip/members.ts';
 import { escapeBytes, escapeText } from '../../core/protocol/codec/text.ts';
@@ -24,6 +24,8 @@ export interface RingReading extends RingReport {
   podNameAt(address: string): string | undefined;
   /** The ring's pods, if a gateway knows them. */
   pods(): readonly RingPod[];
+  /** The local pods that listen on other ports instead of the ring's gossip port. */
+  otherPorts(): readonly (OtherPorts & { readonly pod: string })[];
   /**
    * Returns the escaped name of the foreign member at `address`. Uses the name from frames that this member sent with
    * the cluster label `label`. If there is no such name, uses the name of the member's pod. Returns null if that is
@@ -55,6 +57,10 @@ export function readingOf(report: RingReport, gateway: GatewayState | undefined)
     },
     podNameAt: (address) => gateway?.podAt(address)?.name,
     pods: () => gateway?.podsOf(report.id) ?? [],
+    otherPorts: () =>
+      (gateway?.pods() ?? []).flatMap(({ name, otherPorts }) =>
+        otherPorts?.ring === report.id ? { ...otherPorts, pod: name } : [],
+      ),
     foreignName(address, label) {
       const pod = gateway?.podAt(address);
       return report.foreignNames.get(foreignNameKey(address, label)) ?? (pod?.rings.includes(label) ? pod.name : null);

@@ -6,8 +6,10 @@
  */
 import { spanText, trafficText } from '../../control/adoption/readiness/texts.ts';
 import type { VetoedJoin } from '../../control/identity/join-retries.ts';
+import type { MovedPort } from '../../control/telemetry/gateway-state.ts';
 import type { Stage } from '../../core/policy/stage.ts';
 import { escapeText, shellWord } from '../../core/protocol/codec/text.ts';
+import { movedPortText } from './moved-port.ts';
 import type { FindingAlert, FindingRow, Headline } from './row.ts';
 import {
   asSentence,
@@ -147,7 +149,7 @@ const ROWS = {
     verdict: 'unsure',
     alert: alert('NodeSilent', 'warning', '10m'),
     summary: "A node's gateway is not responding to the leader, so the ring cannot advance.",
-    remedy: "Check the node and its gateway's log. Also check that gateways can reach each other's admin port.",
+    remedy: "Check the node, its gateway's log, and that gateways can reach each other's admin port.",
     object: { reason: 'Unsure', effect: 'unready' },
     hasOwnPlace: true,
     say: ({ ring, nodes, silence }: InRing<{ nodes: number; silence: string }>) => ({
@@ -160,10 +162,8 @@ const ROWS = {
     level: 'problem',
     verdict: 'unsure',
     alert: alert('PortNotFenced', 'warning'),
-    summary:
-      'Gossip bypasses the fence, because the app advertises its own port (listen mode), or runs as the wrong user (transparent mode).',
-    remedy:
-      "In listen mode, configure the app to advertise the fence's port. On a host, set `transparent.host.user` to the app's user. Never run the app with the fence's uid.",
+    summary: 'Gossip bypasses the fence: the app advertises its own port, or runs as the wrong user.',
+    remedy: "Advertise the fence's port, or correct `transparent.host.user`.",
     hasOwnPlace: true,
     say: (facts: InRing<{ advertised: string; fence: string } | { wrongUser: string }>) => ({
       head: `Gossip in ${facts.ring} bypasses the fence`,
@@ -172,6 +172,24 @@ const ROWS = {
           ? asSentence(facts.wrongUser)
           : `The app advertises ${facts.advertised}. Configure it to advertise ${facts.fence}, or use transparent mode (docs/install/hosts.md).`,
       short: 'Gossip bypasses the fence',
+    }),
+  },
+  gossip_port_differs: {
+    level: 'problem',
+    verdict: 'unsure',
+    alert: alert('PortNotFenced', 'warning'),
+    summary: 'The app gossips on another port than its pod declares.',
+    remedy: 'Set the pod annotation `ringfence.dev/port`.',
+    object: { reason: 'WrongGossipPort', effect: 'unready' },
+    hasOwnPlace: true,
+    say: ({ ring, pods, isFiltering, ...moved }: InRing<MovedPort & { pods: Names; isFiltering: boolean }>) => ({
+      head: `${ring} gossips on a port without a fence`,
+      text: sentences(
+        movedPortText(nameList(pods), moved),
+        isFiltering &&
+          'Before you do, lower the ring to observe, or the restarted pods may reject the members that have not restarted yet.',
+      ),
+      short: 'Wrong gossip port',
     }),
   },
   member_unreachable: {
@@ -552,7 +570,7 @@ const ROWS = {
     object: { reason: 'NoGossip', effect: 'unready' },
     say: ({ ring }: InRing) => ({
       head: `${ring} runs without gossip`,
-      text: 'None of its pods listens on the gossip port, so there is nothing to protect.',
+      text: 'None of its pods listens on the gossip port. If the app should gossip, run ringfence check to find its port, and set that port in the annotation ringfence.dev/port.',
       short: 'No gossip',
     }),
   },
@@ -561,7 +579,12 @@ const ROWS = {
     verdict: 'no_merge_seen',
     summary:
       "The ring's apps on this node have never opened the gossip port, which is normal for Tempo's query-frontend. Their fences use the same stage as the rest of the ring.",
-    say: ({ ring, port, othersGossip }: InRing<{ port: number; othersGossip: boolean }>) =>
+    say: ({
+      ring,
+      port,
+      othersGossip,
+      undeclared,
+    }: InRing<{ port: number; othersGossip: boolean; undeclared: readonly number[] }>) =>
       othersGossip
         ? {
             head: `The local pods of ${ring} are idle`,
@@ -570,7 +593,12 @@ const ROWS = {
           }
         : {
             head: `No gossip seen in ${ring}`,
-            text: `Nothing listens on port ${port} here, and no other fence reports gossip. If the app should gossip, check which port it binds.`,
+            text: sentences(
+              `Nothing listens on port ${port} here, and no other fence reports gossip.`,
+              undeclared.length === 0
+                ? 'If the app should gossip, check which port it binds.'
+                : `The pods also listen on ports that they do not declare: ${undeclared.join(', ')}. If the app gossips on one of them, set that port in the annotation ringfence.dev/port.`,
+            ),
             short: 'No gossip seen',
           },
   },
@@ -601,8 +629,7 @@ const ROWS = {
     scope: 'leader',
     level: 'problem',
     alert: alert('RingStalled', 'warning', '15m'),
-    summary:
-      "A node's kernel lacks a module that the nftables rules need. Pods on that node have no fence, so the ring cannot advance.",
+    summary: "A node's kernel lacks an nftables module, so its pods have no fence and the ring cannot advance.",
     remedy: 'Load the module, or move the pods to another OS image.',
     object: { reason: 'KernelUnsupported', effect: 'stalled' },
     say: ({ nodes, why }: { nodes: Names; why: string }) =>
@@ -708,9 +735,8 @@ const ROWS = {
   // Problems of a fence.
   not_ready: {
     level: 'problem',
-    summary: 'A fence cannot forward gossip, cannot reach its app, or is bypassed by its app.',
-    remedy:
-      "Check that the app is running and the nftables rules are installed. On a host, `transparent.host.user` must be the app's user.",
+    summary: 'A fence cannot forward gossip, cannot reach its app, or is bypassed.',
+    remedy: 'Check the app and the nftables rules.',
     isLoggedAtOnce: true,
     say: (why: string) => why,
   },

@@ -18,12 +18,12 @@ function planAfter({ direction = 'outbound', excerpt = HTTP2, stage = 'observe',
   const planned = { ...known, plan: planPod(known, GATEWAY) };
   const fence = {
     config: planned.plan.fences[0],
-    adoption: { machine: { starting: () => false, stage: () => stage } },
+    adoption: { machine: { starting: () => false, stage: () => stage }, unusedPort: { isUnused: () => false } },
     inspection: { gossip: { size: () => members, heardMs: () => 0 } },
     rejections: { rejections: () => [{ direction, excerpt, reason: 'stream_unknown_type' }] },
     path: { counts: () => ({ streamsOutbound: 1 }) },
   } as unknown as FenceState;
-  const ports = new AppPorts('ns', () => listens, 0);
+  const ports = new AppPorts('ns', { listens: () => listens, readSockets: () => undefined }, 0);
   for (const nowMs of [0, START_WITHIN_MS]) ports.check(planned, [fence], nowMs);
   return ports.dropUnneededFences(planned);
 }

@@ -12,6 +12,7 @@ import type { Pod } from '../../../src/inputs/kubernetes/pod.ts';
 import { AppNamings } from '../../../src/modes/gateway/app-namings.ts';
 import { createGateway } from '../../../src/modes/gateway/gateway.ts';
 import type { Guard } from '../../../src/modes/gateway/guard.ts';
+import type { PodSockets } from '../../../src/modes/gateway/moved-port.ts';
 import type { OtherGateways } from '../../../src/modes/gateway/other-gateways.ts';
 import { createPodIndex } from '../../../src/modes/gateway/pod-index.ts';
 import { createGatewayView } from '../../../src/modes/gateway/view.ts';
@@ -38,6 +39,7 @@ export function setUp(t: Test, written = '', kept = new AppNamings(), isCoordina
     specs: {} as Record<string, unknown>,
     /** The open ports, as `FILE PORT`. */
     listening: new Set<string>(),
+    sockets: new Map<string, () => PodSockets>(),
     otherGateways: {} as OtherGateways,
     /** The stage at which new fences are. */
     stage: 'label' as Stage,
@@ -69,6 +71,7 @@ export function setUp(t: Test, written = '', kept = new AppNamings(), isCoordina
         [...world.addresses].flatMap(([uid, given]) => (given.some((one) => addresses.includes(one)) ? uid : [])),
     },
     listens: (file, port) => world.listening.has(`${file} ${port}`),
+    readSockets: (file) => world.sockets.get(file)?.(),
     podLists,
     rings: { add: (fence) => fences.add(fence), remove: (fence) => fences.delete(fence) },
     clock,
@@ -121,7 +124,7 @@ function fakeGuard(
           config,
           inspection: {},
           app: { learned: LEARNED },
-          adoption: { machine: machineAt(stage).machine },
+          adoption: { machine: machineAt(stage).machine, unusedPort: { isUnused: () => false } },
         }) as Fence,
     ),
     updateRules: async () => {},

@@ -1,7 +1,7 @@
 import { type AddressInfo, createServer } from 'node:net';
 import { endianness } from 'node:os';
 import t from 'tap';
-import { ANY_PORT, listenersOn } from '../../../src/proxy/transparent/listeners.ts';
+import { listenersOn } from '../../../src/proxy/transparent/listeners.ts';
 import { loadSyscalls } from '../../../src/proxy/transparent/syscalls.ts';
 import { requireIpv6Loopback, requireLinux } from '../../platform.ts';
 
@@ -14,7 +14,6 @@ t.test('the kernel tells who listens', { skip }, async (t) => {
     await new Promise<void>((resolve) => server.listen(0, host, resolve));
     const { port } = server.address() as AddressInfo;
     t.strictSame(listenersOn(calls, port), [{ address: host, port, uid: process.getuid?.(), isFull: false }], host);
-    t.ok(listenersOn(calls, ANY_PORT)?.some((one) => one.port === port));
     await new Promise((resolve) => server.close(resolve));
     t.strictSame(listenersOn(calls, port), []);
   }

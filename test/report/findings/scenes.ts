@@ -1,7 +1,7 @@
 /** Rings with chosen troubles, at a sidecar or over several nodes. Gateways and leader are the real ones, and speak JSON with each other. */
 import { readiness } from '../../../src/control/adoption/readiness/readiness.ts';
 import type { FenceState } from '../../../src/control/fence/state.ts';
-import type { ClusterRing } from '../../../src/control/telemetry/gateway-state.ts';
+import type { ClusterRing, OtherPorts } from '../../../src/control/telemetry/gateway-state.ts';
 import type { Stage } from '../../../src/core/policy/stage.ts';
 import { clusterRingOf } from '../../../src/modes/leader/coordination.ts';
 import { Follower } from '../../../src/modes/leader/follower.ts';
@@ -109,14 +109,19 @@ export function objectOf(nodes: readonly NodeFacts[], change: Partial<RingFacts>
 /** One gateway for each fence, of which the first leads. `others` are the objects of other rings. */
 export async function overNodes(
   fences: readonly FenceState[],
-  { hasSilentNode = false, isDoubted = false, others = [] as readonly RingStatus[] } = {},
+  {
+    hasSilentNode = false,
+    isDoubted = false,
+    others = [] as readonly RingStatus[],
+    otherPorts = undefined as OtherPorts | undefined,
+  } = {},
 ) {
   let rings: readonly ClusterRing[] = [];
   const gateways = fences.map((fence, i) => ({
     ...processOf(fence),
     gateway: gatewayState({
       node: `n${i}`,
-      pods: () => [podState({ name: fence.config.name, rings: [RING] })],
+      pods: () => [podState({ name: fence.config.name, rings: [RING], ...(otherPorts && { otherPorts }) })],
       doubts: () => new Map(isDoubted ? [[RING, 'its pods are of two apps']] : []),
       cluster: () => ({ leader: 'gateway-0', isLeader: i === 0, rings }),
     }),

@@ -93,6 +93,10 @@ export class SimulatedGatewayNode implements GatewayNode {
     return results.map((result) => JSON.stringify(result)).join('\n');
   }
 
+  readSockets(): undefined {
+    return undefined;
+  }
+
   listens(file: string, port: number): boolean | undefined {
     return this.#node.pods.get(file)?.sandbox?.listens(port);
   }

@@ -16,12 +16,14 @@ import { MEMBER_LABEL } from '../../../modes/gateway/known-apps.ts';
 import { listMembers } from '../../../modes/gateway/member-watch.ts';
 import type { PodFacts } from '../../../modes/gateway/plan.ts';
 import {
+  predictMovedPort,
   qualifiedName,
   type Survey,
   type SurveyedMember,
   surveyPods,
   withNamespaces,
 } from '../../../modes/gateway/survey.ts';
+import { movedPortText } from '../../../report/findings/moved-port.ts';
 import { nameList } from '../../../report/findings/words.ts';
 import { readGatewayFile } from '../config.ts';
 
@@ -82,6 +84,7 @@ function toJson({ rings, others }: Survey): object {
       pods: members.map((member) => ({
         ...about(member),
         port: member.port,
+        gossipsOn: predictMovedPort(member)?.actual,
         fenced: member.fence !== undefined,
         stage: member.fence === undefined ? null : stageOf(member.fence),
       })),
@@ -120,6 +123,7 @@ function formatSurvey({ rings, others }: Survey, { selector, namespaces }: Gatew
         ...member.plan.warnings.map((warning) => line(member, `WARNING: ${warning}`)),
       ]),
       ...siblings.map((sibling) => line(sibling, siblingText(sibling))),
+      ...movedPortLines(members),
       ...unfencedPortLines([...members, ...siblings]),
     ]),
     ...(others.length === 0
@@ -127,6 +131,16 @@ function formatSurvey({ rings, others }: Survey, { selector, namespaces }: Gatew
       : [['Not in any known ring:', ...others.map((one) => line(one, `NO FENCE: ${one.plan.skipped?.why}`))]]),
   ];
   return parts.map((lines) => lines.map((text) => text.replace(/[^\x20-\x7e]/g, '?')).join('\n')).join('\n\n');
+}
+
+function movedPortLines(members: readonly SurveyedMember[]): string[] {
+  const all = members.flatMap((member) => {
+    const moved = predictMovedPort(member);
+    return moved === undefined ? [] : { pod: qualifiedName(member.pod), moved };
+  });
+  return groups(all, ({ moved }) => `${moved.expected} ${moved.annotation}`).map(
+    (same) => `  WARNING: ${movedPortText(nameList(same.map(({ pod }) => pod)), same[0].moved)}`,
+  );
 }
 
 /** Lists each port once, because all pods of a workload have the same ports. */

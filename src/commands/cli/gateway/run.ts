@@ -10,7 +10,7 @@ import { createEngines } from '../../../control/fence/engines.ts';
 import { formatAddress, parseAddress } from '../../../core/protocol/address.ts';
 import { GatewayAssembly } from '../../../modes/assembly/gateway.ts';
 import type { GatewayNode } from '../../../modes/assembly/gateway-node.ts';
-import { listensIn } from '../../../modes/gateway/listeners.ts';
+import { listensIn, readSocketsIn } from '../../../modes/gateway/listeners.ts';
 import { hasOwnNamespace, watchNetworkNamespaces } from '../../../modes/gateway/node/network-namespaces.ts';
 import { readCniResults } from '../../../modes/gateway/node/node-addresses.ts';
 import { openPodKernel } from '../../../modes/gateway/node/pod-kernel.ts';
@@ -85,6 +85,7 @@ export async function runGateway(file: string, flags: GatewayFlags): Promise<num
       hasOwnNamespace: () => hasOwnNamespace(flags.netns),
       readCniResults: () => readCniResults(flags.cniResults),
       listens: (path, port) => listensIn(calls, path, port),
+      readSockets: (path) => readSocketsIn(calls, path),
       openPod: (path) => openPodKernel(calls, path),
       startAdmin: openAdmin,
     };

@@ -220,7 +220,10 @@ function bypassObjections(ours: readonly Evidence[], { whyBypassed }: Situation)
   if (whyBypassed === undefined) return ofMembers;
   return [
     {
-      ...missingEvidence('fence_bypassed', `the app's outbound gossip bypasses the fence: ${whyBypassed}`),
+      ...missingEvidence(
+        'fence_bypassed',
+        `the local app: its outbound gossip bypasses the fence, because ${whyBypassed}`,
+      ),
       cuts: true,
     },
     ...ofMembers,

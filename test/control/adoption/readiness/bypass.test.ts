@@ -15,7 +15,7 @@ t.test('a fence that its app bypasses does not advance, but may be lowered', asy
     t.equal(readiness(to, situation([row()], { stage })).readiness, 'safe');
     matches(t, readiness(to, situation([row()], { stage, whyBypassed })), {
       readiness: 'unsafe',
-      against: [{ code: 'fence_bypassed', text: /bypasses the fence: the program has uid 65534/ }],
+      against: [{ code: 'fence_bypassed', text: /bypasses the fence, because the program has uid 65534/ }],
     });
   }
   t.equal(readiness('accept', situation([row()], { stage: 'label', whyBypassed })).readiness, 'safe');
