@@ -131,7 +131,9 @@ export class StageModel {
     const isAboveGoal = isBelow(this.#configuredGoal(), step.stage);
     if (step.direction === 'down') {
       // A ring that was raised above its goal and is lowered only a little stays raised.
-      return isAboveGoal && !hasSpec && this.mayHaveStep('up') ? [step, { direction: 'up', stage: step.stage }] : [step];
+      return isAboveGoal && !hasSpec && this.mayHaveStep('up')
+        ? [step, { direction: 'up', stage: step.stage }]
+        : [step];
     }
     // A step up withdraws a step down. It lasts only if it goes above the goal, and until another stage is configured.
     if (!isAboveGoal) return [undefined];
