@@ -400,7 +400,7 @@ function takeSnapshot(
     members: gossip?.members(nowMs) ?? [],
     records,
     admission,
-    isLabelShared: settings.isLabelShared || admission.needsListing,
+    isLabelShared: settings.isLabelShared,
     secondAddress: (address: string) => gossip?.secondAddress(address),
   };
   const spare = spareAddresses({

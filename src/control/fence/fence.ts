@@ -3,7 +3,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { NO_OTHER_PODS, type OtherPods, trackOtherPods } from '../../core/gossip/merge/other-pods.ts';
 import { createPeerTable, type PeerTable, peerTableBytes } from '../../core/gossip/peers.ts';
-import { lacksListing } from '../../core/policy/admission.ts';
+import { isLabelProofAt } from '../../core/policy/admission.ts';
 import { COUNTER_BYTES, createCounters } from '../../core/policy/counters.ts';
 import type { AppModes } from '../../core/policy/learned-label.ts';
 import { formatEndpoint } from '../../core/protocol/address.ts';
@@ -130,10 +130,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
     this.rejections = createRecentRejections({ windowMs: config.memory.windowMs });
     this.#peersBuffer = new SharedArrayBuffer(peerTableBytes(config.memory.peers));
     const peers = createPeerTable(this.#peersBuffer, config.memory);
-    this.proofs = createLabelProofs(
-      peers,
-      (address) => this.#config.isLabelShared || lacksListing(this.rules.admission, address),
-    );
+    this.proofs = createLabelProofs(peers, (address) => !isLabelProofAt(this.#config, this.rules.admission, address));
     this.#pendingFrames = createTimedPendingFrames({
       canAsk: () => canAsk(this.rules.current.admission),
       starting: () => this.rules.current.starting,

@@ -5,6 +5,7 @@
  * blocks listed addresses that the fence knows to be foreign.
  */
 
+import { isAliveOrSuspect } from '../../core/gossip/members.ts';
 import type { PeerRecord } from '../../core/gossip/peers.ts';
 import type { Stage } from '../../core/policy/stage.ts';
 import type { KnownAddresses } from '../../proxy/contract.ts';
@@ -18,8 +19,7 @@ export function knownAddresses(
   records: readonly LabelTimes[],
   stage: Stage,
 ): KnownAddresses {
-  const isMember = (row: Evidence) =>
-    (row.state === 'alive' || row.state === 'suspect') && !isForeignMember(row) && (row.admitted || row.ownMs > 0);
+  const isMember = (row: Evidence) => isAliveOrSuspect(row) && !isForeignMember(row) && (row.admitted || row.ownMs > 0);
   const isBlocked = (row: Evidence) =>
     isAtForeignAddress(row) || (stage === 'enforce' && row.unlabelled !== undefined && row.ownMs === 0);
   const members = addressesOf(evidence.filter(isMember));

@@ -148,6 +148,27 @@ export function lacksListing(admission: Admission, address: string): boolean {
   return admission.needsListing === true && !admission.admits(address);
 }
 
+export interface LabelDoubts {
+  /** Whether another ring may use the same cluster label. */
+  readonly isLabelShared?: boolean | undefined;
+  /** Whether the allowlist is known to cover every member. */
+  readonly needsListing?: boolean | undefined;
+}
+
+/** Whether the ring's cluster label proves that its sender is a member. */
+export function isLabelProof({ isLabelShared, needsListing }: LabelDoubts, isAdmitted: boolean): boolean {
+  return !isLabelShared && (isAdmitted || !needsListing);
+}
+
+/** Like `isLabelProof`, for the sender at `address`. */
+export function isLabelProofAt(
+  { isLabelShared }: Pick<LabelDoubts, 'isLabelShared'>,
+  admission: Admission,
+  address: string,
+): boolean {
+  return isLabelProof({ isLabelShared, needsListing: admission.needsListing }, admission.admits(address));
+}
+
 /** Parses `10.0.0.0/8`, `fd00::/8` or a single address. Returns undefined for anything else. */
 export function parseCidr(text: string): Cidr | undefined {
   const match = /^([^/]+)(?:\/(\d{1,3}))?$/.exec(text);

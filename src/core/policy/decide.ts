@@ -9,6 +9,7 @@
 import type { SealForm } from '../protocol/encryption.ts';
 import { encodeLabelHeader } from '../protocol/label.ts';
 import { MALFORMED_REASONS, type MalformedReason } from '../protocol/reason.ts';
+import { isLabelProof } from './admission.ts';
 import type { AppModes } from './learned-label.ts';
 import { type RejectReason, SHIELD_REASONS, type ShieldReason } from './reason.ts';
 import type { StreamShieldLimits } from './shield.ts';
@@ -258,8 +259,8 @@ function labelVerdict(
   known: PeerView,
   settings: PolicySettings,
 ): StageVerdict {
-  const { wire, takes, appLabel, secondLabel, isLabelShared } = settings;
-  const goesByAddress = isLabelShared || (settings.needsListing && !known.admitted);
+  const { wire, takes, appLabel, secondLabel } = settings;
+  const goesByAddress = !isLabelProof(settings, known.admitted);
   const view = goesByAddress ? { ...known, proven: false } : known;
   if (isMalformed(state)) return { verdict: 'reject', reason: state };
   if (state === 'foreign') return { verdict: 'reject', reason: 'label_foreign' };

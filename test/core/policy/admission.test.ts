@@ -5,6 +5,7 @@ import {
   canonicalAddress,
   createAdmission,
   createIdentity,
+  isLabelProofAt,
   lacksListing,
   matchesName,
   NO_ADMISSION_RULES,
@@ -289,3 +290,17 @@ t.test('an address lacks a listing only where one is needed', async (t) => {
   };
   t.strictSame([lacking(true), lacking(false)], [['10.0.0.2'], []]);
 });
+
+t.test(
+  'the cluster label proves membership unless it is shared, or the sender is missing from a complete allowlist',
+  async (t) => {
+    const admission = createAdmission({ ...NO_ADMISSION_RULES, dns: ['10.0.0.1'], byListing: true });
+    const proofs = (isLabelShared: boolean, needsListing: boolean) =>
+      ['10.0.0.1', '10.0.0.2'].map((address) =>
+        isLabelProofAt({ isLabelShared }, { ...admission, needsListing }, address),
+      );
+    t.strictSame(proofs(false, false), [true, true]);
+    t.strictSame(proofs(false, true), [true, false]);
+    t.strictSame(proofs(true, false), [false, false]);
+  },
+);

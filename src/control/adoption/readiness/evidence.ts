@@ -12,7 +12,7 @@ import {
   type MemberView,
 } from '../../../core/gossip/members.ts';
 import type { PeerRecord } from '../../../core/gossip/peers.ts';
-import type { Admission } from '../../../core/policy/admission.ts';
+import { type Admission, isLabelProofAt } from '../../../core/policy/admission.ts';
 import type { Stage } from '../../../core/policy/stage.ts';
 
 /** A member's responses to labelled pings over one protocol, UDP or TCP. A time of 0 means never. */
@@ -197,10 +197,7 @@ export interface EvidenceSources {
   readonly spare: ReadonlySet<string>;
   readonly records: readonly PeerFacts[];
   readonly admission: Admission;
-  /**
-   * Whether another ring might use the same cluster label. If so, the label counts as evidence only when it comes from
-   * an address on the allowlist.
-   */
+  /** Whether another ring may use the same cluster label. */
   readonly isLabelShared?: boolean | undefined;
   /** Returns the gossip port that an SRV record or a pod gives for the address. */
   listedPortAt?(address: string): number | undefined;
@@ -292,7 +289,8 @@ function evidenceOf(
   // If several members share an address, the fence cannot tell which of them sent a frame. A ping response still
   // identifies the member, because it comes from the exact port that was pinged.
   const labelMs = Math.max(ambiguous ? 0 : ownFrameMs(member, record), ownAnswerMs(probe));
-  const ownMs = sources.isLabelShared && !admitted ? 0 : labelMs;
+  // Even a label that proves no membership shows that an allowed member is ready for the next stage.
+  const ownMs = admitted || isLabelProofAt(sources, admission, address) ? labelMs : 0;
   const listedPort = sources.listedPortAt?.(address);
   return {
     name: member?.name,

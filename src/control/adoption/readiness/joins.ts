@@ -5,6 +5,7 @@
  */
 import type { IndirectJoin } from '../../../core/gossip/indirect-joins.ts';
 import { isAliveOrSuspect } from '../../../core/gossip/members.ts';
+import { isLabelProofAt } from '../../../core/policy/admission.ts';
 import { escapeText } from '../../../core/protocol/codec/text.ts';
 import type { Evidence, EvidenceSources } from './evidence.ts';
 import { isForeignMember, ownershipOf } from './ownership.ts';
@@ -34,10 +35,12 @@ export function isJoinObsolete(join: IndirectJoin, { admission, local, tableMs, 
  * Whether `accept` and higher stages would reject the join if it were repeated. Call it only for joins that are not
  * obsolete (`isJoinObsolete`).
  */
-export function wouldRejectJoin(join: IndirectJoin, { admission, evidence, isLabelShared }: JoinSources): boolean {
+export function wouldRejectJoin(join: IndirectJoin, sources: JoinSources): boolean {
+  const { admission, evidence } = sources;
   if (admission.admits(join.address)) return false;
   if (join.direction === 'outbound') return true;
-  return (!join.hasLabel || isLabelShared === true) && rowsOf(join, evidence).some(isAliveOrSuspect);
+  const isAllowedByLabel = join.hasLabel && isLabelProofAt(sources, admission, join.address);
+  return !isAllowedByLabel && rowsOf(join, evidence).some(isAliveOrSuspect);
 }
 
 /**

@@ -1,6 +1,14 @@
 /**
- * Classifies a member or dskit instance as ours, foreign or unknown. All code uses `ownershipOf` for this, and callers
- * differ only in how much proof they require. No I/O.
+ * Classifies a member or dskit instance in the app's own gossip as ours, foreign or unknown. Reports, stage checks,
+ * join vetoes and the kernel fallback use this classification, and differ in how much proof they require. No I/O.
+ *
+ * Other questions need other proof, and have their own rules:
+ * - May this address gossip with the app? policy/admission.ts and identity/address-owners.ts.
+ * - Is this another ring's pod? merge/other-pods.ts and identity/neighbours.ts. Their answer is an input here.
+ * - Is the app at an address ours, although gossip does not show it as alive? identity/cut-off-cause.ts, which also
+ *   judges that app's member list (fence/cut-off-probes.ts).
+ * - Has an address proved since a given time that it is still ours? fence/repairs.ts.
+ * - Would a member be cut off if the cluster label alone no longer allowed it? leader/outside-members.ts.
  */
 
 import { instanceIds } from '../../../core/gossip/gossip.ts';

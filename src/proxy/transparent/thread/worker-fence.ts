@@ -7,7 +7,7 @@ import { type OtherPods, otherPodsOf, type PodScope } from '../../../core/gossip
 import type { PodDirectory } from '../../../core/gossip/merge/pod-directory.ts';
 import { createQuarantine, type QuarantineSet } from '../../../core/gossip/merge/quarantine.ts';
 import { createPeerTable } from '../../../core/gossip/peers.ts';
-import { type Admission, createAdmission, lacksListing } from '../../../core/policy/admission.ts';
+import { type Admission, createAdmission, isLabelProofAt } from '../../../core/policy/admission.ts';
 import { createCounters } from '../../../core/policy/counters.ts';
 import { createSnapshot, type Snapshot } from '../../../core/policy/decide.ts';
 import { createKeyring, type Keyring } from '../../../core/protocol/encryption.ts';
@@ -92,10 +92,7 @@ export function createWorkerFence(
   const isReported = createRejectionSampler((address) => rules.admission.admits(address));
   const reports = paceReports<Rejection>(thread.loop.timers, (rejection) => post({ type: 'rejection', rejection }));
   const peers = createPeerTable(start.peersBuffer, start.peers);
-  const { ownLabelMs } = createLabelProofs(
-    peers,
-    (address) => given.policy.isLabelShared || lacksListing(rules.admission, address),
-  );
+  const { ownLabelMs } = createLabelProofs(peers, (address) => !isLabelProofAt(given.policy, rules.admission, address));
   const podsIn = (scope: PodScope) => otherPodsOf(thread.pods, scope, ownLabelMs);
   const payload = createWorkerPayload(
     start.payload,
