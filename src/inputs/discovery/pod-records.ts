@@ -143,6 +143,8 @@ export class PodRecords implements KnownPods {
   #store(record: PodRecord): void {
     if (record.state === 'watched') {
       this.#others.delete(record.uid);
+      // If the pod leaves the watch again, an earlier request must not delay the next one.
+      this.#requestedMs.delete(record.uid);
       this.#watched.set(record.uid, record);
     } else {
       this.#watched.delete(record.uid);

@@ -38,6 +38,16 @@ t.test('the watch overrides a request', async (t) => {
   t.equal(cluster.records.get('uid-a')?.state, 'watched');
 });
 
+t.test('a pod that was requested just before it entered the watch is requested again when it leaves', async (t) => {
+  const cluster = setUp();
+  cluster.put('a', [ADDRESS], { isWatched: false });
+  await cluster.records.confirm(refOf('a'));
+  cluster.put('a', [ADDRESS]);
+  cluster.delete('a');
+  await cluster.records.confirm(refOf('a'));
+  t.equal(cluster.records.get('uid-a')?.state, 'gone');
+});
+
 t.test('a pod keeps the time of its address while other fields change', async (t) => {
   const { clock, records, put } = setUp();
   const placedMs = clock.now();
