@@ -25,10 +25,23 @@ export function reachabilityFindings(reading: RingReading, explained: ReadonlySe
   // A member that receives nothing misses the acks to its own pings, so it also suspects healthy members.
   const causes = new Set([...explained, ...unreachable.map(({ name }) => name)]);
   const reported = fences.flatMap(({ healthProblems }) => healthProblems.flapping);
-  const flapping = withoutFenceCause(reading, reported)
+  const flapping = withoutFenceCause(reading, withoutMergeCause(reading, reported))
     .filter(({ name }) => !skipped.has(name) && !causes.has(name))
     .filter(({ accusers }) => causes.size === 0 || (accusers.length > 0 && !accusers.some((one) => causes.has(one))));
   return [unreachable.length > 0 && unreachableFinding(reading, unreachable), flappingFinding(reading, flapping)];
+}
+
+/**
+ * During a merge, the other ring's members suspect those of ours that they cannot reach, for example because a fence
+ * rejects them. That is no network fault, so this function drops the members that such an accuser has suspected.
+ */
+function withoutMergeCause({ members }: RingReading, reports: readonly FlappingMember[]): FlappingMember[] {
+  if (reports.length === 0) return [];
+  const others = members.filter(({ ownership }) => ownership.is === 'foreign' || ownership.is === 'outside');
+  const otherNames = new Set(others.map(({ member }) => member.name));
+  const accused = reports.filter(({ accusers }) => accusers.some((accuser) => otherNames.has(accuser)));
+  const accusedNames = new Set(accused.map(({ name }) => name));
+  return reports.filter(({ name }) => !accusedNames.has(name));
 }
 
 /**

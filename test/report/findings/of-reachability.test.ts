@@ -46,3 +46,21 @@ t.test('other rejections do not hide a flapping member', async (t) => {
   for (const [title, change] of Object.entries(changes))
     t.equal(await isFlappingAfter({ ...REJECTED_JOIN, ...change }, 10), true, title);
 });
+
+t.test('suspicions by a member from outside the allowlist are not blamed on the network', async (t) => {
+  const isFlapping = async (accuserAddress: string): Promise<boolean> => {
+    const fence = fedFence();
+    fence.hear(alive('slow', ADDRESS));
+    fence.hear(alive('accuser', accuserAddress));
+    for (let count = 1; count <= SUSPICIONS; count++) {
+      fence.pass(10_000);
+      fence.hear(suspect('slow', count, count === 1 ? 'accuser' : 'prod-1'));
+      fence.hear(alive('slow', ADDRESS, { Incarnation: count + 1 }));
+    }
+    const machine = { ...fence.adoption.machine, sinceMs: () => 0 };
+    const { rings } = await overviewAt(processOf(changed(fence, { adoption: { machine } })));
+    return rings[0]?.findings?.some(({ code }) => code === 'member_flapping') === true;
+  };
+  t.equal(await isFlapping('10.0.1.2'), true);
+  t.equal(await isFlapping('192.0.2.1'), false);
+});
