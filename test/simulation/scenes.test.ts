@@ -65,6 +65,9 @@ const SCENES: Readonly<Record<string, string>> = {
     force-delete logs 1 late same-label, short-lived agents 1 unlisted same-label, lag-slices 5`,
   'no member is lost when a pod is relabelled, or when a watch must list again': `
     relabel logs 1 1, lag-watch 1 pods relist, force-delete agents 1 early ours`,
+  "at observe, a foreign member with the ring's label that the apps refuse is not taken for a merge": `
+    stage agents observe spec then wait 60;
+    force-delete agents 2 early same-label then wait 60 then wait 15`,
   'a slow moment raises no finding': `
     stall logs 1 app, stall agents 0 network`,
 };

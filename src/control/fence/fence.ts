@@ -288,7 +288,11 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
       graceMs: () => this.config.graceMs,
       mayChange: () => !isObserving(),
       replacedLabel: () => rules.snapshot.app?.label,
-      appDemands: () => ({ label: this.labelModes.takes === 'own', encryption: appSeals(this.context) === true }),
+      appDemands: () => ({
+        label: this.labelModes.takes === 'own',
+        noLabel: this.labelModes.takes === 'none' && isObserving(),
+        encryption: appSeals(this.context) === true,
+      }),
       isAdmitted: (address) => this.context.admission().admits(address),
       hasNoListener: () => this.adoption.unusedPort.hasNoListener(),
       ringPorts: () => env.ringPorts?.().intercepted ?? [],

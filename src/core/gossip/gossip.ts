@@ -44,6 +44,8 @@ export function isOwnGossip({ rejected, labelState }: FrameSource): boolean {
 /** The app may refuse a frame that the fence lets through. These are the app's own requirements for a frame. */
 export interface AppDemands {
   readonly label: boolean;
+  /** The app accepts no cluster label, and the fence does not strip it. */
+  readonly noLabel: boolean;
   readonly encryption: boolean;
 }
 
@@ -58,7 +60,9 @@ export function asAppTreats(
   demands: AppDemands,
   isAdmitted: (address: string) => boolean,
 ): FrameSource {
-  const isUnfit = (demands.label && source.labelState === 'none') || (demands.encryption && !isEncrypted);
+  const { labelState } = source;
+  const hasWrongLabel = (demands.label && labelState === 'none') || (demands.noLabel && labelState === 'own');
+  const isUnfit = hasWrongLabel || (demands.encryption && !isEncrypted);
   const isRefused = isUnfit && source.direction === 'inbound' && !source.answer && !isAdmitted(source.peer.address);
   return isRefused ? { ...source, rejected: true } : source;
 }

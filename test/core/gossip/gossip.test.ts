@@ -33,12 +33,15 @@ t.test("a stranger's frame that the app itself refuses is no gossip of the ring"
     !asAppTreats(
       frame({ labelState: 'none', ...change }),
       isEncrypted,
-      { label: false, encryption: false, ...demands },
+      { label: false, noLabel: false, encryption: false, ...demands },
       () => isAdmitted,
     ).rejected;
   t.equal(counts({}, {}), true);
   t.equal(counts({}, { encryption: true }, { isEncrypted: true }), true);
   t.equal(counts({ labelState: 'own' }, { label: true }), true);
+  t.equal(counts({}, { noLabel: true }), true);
+  t.equal(counts({ labelState: 'own' }, { noLabel: true }), false);
+  t.equal(counts({ labelState: 'own' }, { noLabel: true }, { isAdmitted: true }), true);
   for (const demands of [{ label: true }, { encryption: true }]) {
     t.equal(counts({}, demands), false);
     t.equal(counts({}, demands, { isAdmitted: true }), true, 'members differ during a rollout');
