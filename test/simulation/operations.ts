@@ -4,7 +4,7 @@ import { isBelow, type Stage } from '../../src/core/policy/stage.ts';
 import { printOperation } from '../days/draw.ts';
 import type { GatewayPod } from './model/gateway.ts';
 import { block, stall } from './network-faults.ts';
-import { forceDelete, shortLived } from './pod-churn.ts';
+import { forceDelete, relabel, shortLived } from './pod-churn.ts';
 import type { SimulatedRing } from './ring.ts';
 import type { RoundState } from './round.ts';
 import type { SceneKind, SceneOperation, SceneRound } from './scene.ts';
@@ -70,8 +70,7 @@ const ON_MEMBERS = {
 
   'force-delete': forceDelete,
 
-  relabel: (_round, ring, [number, seconds]) =>
-    Promise.all(ring.podsAt(Number(number) % ring.size).map((pod) => pod.removeLabels(Number(seconds) * 1_000))),
+  relabel,
 
   block: ({ cluster }, ring, words) => block(cluster.world, ring, words),
 

@@ -1,4 +1,4 @@
-/** The operations `short-lived` and `force-delete`. Each ends a pod and its twin in an unusual way, and gives their addresses to other pods. */
+/** The operations `short-lived`, `force-delete` and `relabel`. Each takes a pod and its twin out of the gateways' watches in an unusual way. */
 
 import { REVOKED_WITHIN_MS } from './allowance-judge.ts';
 import type { AppPod } from './model/pod.ts';
@@ -11,6 +11,10 @@ const SHORT_LIVED_OFFSET = 10;
 /** Longer than an outage of the API server and the longest backoff of a watch. */
 const DELETION_SEEN_WITHIN_MS = 90_000;
 const POLL_MS = 100;
+/** Longer than a relabelling and the longest lag of a watch. */
+const RELABEL_OBSERVED_MS = 10_000;
+/** A member that is cut off for no longer than this refutes the suspicions in time. */
+const SURVIVED_WITHOUT_FENCE_MS = 2_000;
 
 /** Starts an additional member, which is killed and deleted within a second. */
 export async function shortLived(round: RoundState, ring: SimulatedRing, words: readonly string[]): Promise<void> {
@@ -34,6 +38,25 @@ export async function forceDelete(round: RoundState, ring: SimulatedRing, words:
   if (newOwner === 'ours') return moveMember(ring, index, pods);
   await startForeignPods(round, ring, pods, newOwner);
   if (replacement === 'late') await ring.start([index]);
+}
+
+/**
+ * Removes a pod's Kubernetes labels for a moment. A pod that is no longer selected loses its fence (docs/design/gateways.md). If its gateway learns late that
+ * the labels are back, the member is cut off for as long, like one whose fence is forced to `observe`.
+ */
+export async function relabel(round: RoundState, ring: SimulatedRing, words: readonly string[]): Promise<void> {
+  const { world } = round.cluster;
+  const [number, seconds] = words;
+  const [pod] = ring.podsAt(Number(number) % ring.size);
+  if (pod === undefined) return;
+  const restored = pod.removeLabels(Number(seconds) * 1_000);
+  let unfencedMs = 0;
+  for (let elapsedMs = 0; elapsedMs < RELABEL_OBSERVED_MS; elapsedMs += POLL_MS) {
+    await world.sleep(POLL_MS);
+    if (!pod.sandbox?.hasRules) unfencedMs += POLL_MS;
+  }
+  await restored;
+  if (unfencedMs > SURVIVED_WITHOUT_FENCE_MS) round.forcedApart.add(ring);
 }
 
 /** Replaces a member and its twin with new pods at the addresses of the deleted `pods`. */
