@@ -17,7 +17,7 @@ export const LONG_PARTS: readonly LongPart[] = [
   { name: 'nodes-starts', minutes: 19, prefixes: ['nodes-reboot', 'nodes-late-label'] },
   { name: 'nodes-objects', minutes: 24, prefixes: ['nodes-ring-object', 'nodes-mixed'] },
   { name: 'nodes-away', minutes: 22, prefixes: ['nodes-goal', 'nodes-gone', 'nodes-hold'] },
-  { name: 'nodes-idle', minutes: 10, prefixes: ['nodes-idle'] },
+  { name: 'nodes-idle', minutes: 20, prefixes: ['nodes-idle', 'nodes-reuse'] },
   { name: 'nodes-pilot', minutes: 11, prefixes: ['nodes-pilot', 'nodes-kind'] },
   { name: 'nodes-other', minutes: 20, prefixes: ['nodes-'] },
   { name: 'load', minutes: 8, prefixes: ['flood', 'memberlist', 'starved'] },

@@ -93,12 +93,10 @@ export interface Placement {
   readonly annotations?: Readonly<Record<string, string>>;
 }
 
-/** Creates a ring or changes its size. All new pods start at once, and by default a pod that is one too many ends without a goodbye. */
-export function applyRing(cluster: Cluster, ring: Ring, replicas: number, placement: Placement = {}): Promise<void> {
+export function podTemplateOf(ring: Ring, placement: Placement = {}) {
   const { joins = ring.name, alsoJoins, isSibling, node, isProbed, label = '', saysGoodbye, annotations } = placement;
   const { image, ports, foundBy } = APPS[ring.app];
   const port = ports[0].containerPort;
-  const metadata = { name: ring.name, namespace: NAMESPACE };
   const own = { 'app.kubernetes.io/instance': ring.name };
   const labels = { ...own, 'app.kubernetes.io/name': ring.chart, ...(ring.isFenced && !isSibling && foundBy) };
   const services = [joins, alsoJoins ?? []].flat().map((name) => `${name}.${NAMESPACE}.svc.cluster.local`);
@@ -131,6 +129,14 @@ export function applyRing(cluster: Cluster, ring: Ring, replicas: number, placem
     containers: [container],
     volumes: [{ name: 'logs', hostPath: { path: '/var/log/members', type: 'DirectoryOrCreate' } }],
   };
+  return { metadata: { labels, annotations }, spec };
+}
+
+/** Creates a ring or changes its size. All new pods start at once, and by default a pod that is one too many ends without a goodbye. */
+export function applyRing(cluster: Cluster, ring: Ring, replicas: number, placement: Placement = {}): Promise<void> {
+  const port = APPS[ring.app].ports[0].containerPort;
+  const metadata = { name: ring.name, namespace: NAMESPACE };
+  const own = { 'app.kubernetes.io/instance': ring.name };
   return cluster.apply([
     {
       apiVersion: 'v1',
@@ -141,14 +147,14 @@ export function applyRing(cluster: Cluster, ring: Ring, replicas: number, placem
     {
       apiVersion: 'apps/v1',
       kind: 'StatefulSet',
-      metadata: isSibling ? { ...metadata, name: `${ring.name}-${SIBLING}` } : metadata,
+      metadata: placement.isSibling ? { ...metadata, name: `${ring.name}-${SIBLING}` } : metadata,
       spec: {
         replicas,
         serviceName: ring.name,
         podManagementPolicy: 'Parallel',
         updateStrategy: { type: 'OnDelete' },
         selector: { matchLabels: own },
-        template: { metadata: { labels, annotations }, spec },
+        template: podTemplateOf(ring, placement),
       },
     },
   ]);
