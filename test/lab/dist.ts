@@ -22,7 +22,9 @@ const ROOT = join(import.meta.dirname, '..', '..');
 const BUILT = join(ROOT, 'dist');
 
 /** The commit of the last release. */
-export const RELEASED = 'adc8b49';
+export const RELEASED = '193cf58';
+/** The last build of 0.1.0, for tests of what that release lacks. */
+export const RELEASE_0_1 = 'adc8b49';
 
 /** Copies `source` (dist/, or RINGFENCE_DIST) and koffi; throws when there is no build. */
 export function copyDist(source: string = process.env['RINGFENCE_DIST'] ?? BUILT): Dist {

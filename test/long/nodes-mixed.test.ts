@@ -1,4 +1,4 @@
-/** `ringfence stage --fleet` on real nodes during an upgrade from the last release, in a cluster that has both, and during the rollback. */
+/** `ringfence stage --fleet` on real nodes during an upgrade from 0.1.0, in a cluster that has both, and during the rollback. */
 import t, { type Test } from 'tap';
 import {
   type Cluster,
@@ -13,7 +13,7 @@ import { statusOf } from '../kubernetes/rig/nodes/ring-objects.ts';
 import * as rings from '../kubernetes/rig/nodes/rings.ts';
 import { scene, startRings } from '../kubernetes/rig/nodes/scene.ts';
 import { leaderAndOther, leaderName, missEmergencyCommand, stageAt } from '../kubernetes/rig/nodes/stage-commands.ts';
-import { RELEASED } from '../lab/dist.ts';
+import { RELEASE_0_1 } from '../lab/dist.ts';
 import { requireNodes } from '../lab/tools.ts';
 
 const skip = requireNodes();
@@ -27,7 +27,7 @@ t.test('stage commands across releases', { skip }, async (t) => {
   const cluster = await startCluster(t);
   await rings.prepareRings(cluster);
   const today = await gateways.loadVersion(t, cluster);
-  const released = await gateways.loadVersion(t, cluster, RELEASED);
+  const released = await gateways.loadVersion(t, cluster, RELEASE_0_1);
   await startRings(cluster, SIZE);
   await gateways.createNamespace(cluster);
   const scenes: Record<string, (t: Test) => Promise<void>> = {
@@ -39,11 +39,11 @@ t.test('stage commands across releases', { skip }, async (t) => {
       await gateways.upgrade(cluster, today);
       await expectHeld(t, cluster);
     },
-    async 'this release leads a gateway of the last one'(t) {
+    async 'this release leads a gateway of 0.1.0'(t) {
       await replaceGateway(cluster, 2, released);
       await commandFromBothNodes(t, cluster);
     },
-    async 'the last release leads a gateway of this one'(t) {
+    async '0.1.0 leads a gateway of this one'(t) {
       await replaceGateway(cluster, 1, today);
       await commandFromBothNodes(t, cluster);
     },

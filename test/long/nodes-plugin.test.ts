@@ -9,7 +9,7 @@ import * as gateways from '../kubernetes/rig/nodes/gateways.ts';
 import { ringName, waitFor } from '../kubernetes/rig/nodes/ring-objects.ts';
 import { FENCED, NAMESPACE, prepareRings, type Ring } from '../kubernetes/rig/nodes/rings.ts';
 import { scene, startRings } from '../kubernetes/rig/nodes/scene.ts';
-import { RELEASED } from '../lab/dist.ts';
+import { RELEASE_0_1 } from '../lab/dist.ts';
 import { installPackage } from '../lab/package.ts';
 import { requireNodes } from '../lab/tools.ts';
 import { containing, including, matches } from '../matches.ts';
@@ -48,8 +48,8 @@ t.test('kubectl ringfence', { skip }, async (t) => {
     },
     'serves the web UI': (t) => expectDashboard(t, cluster, user),
     'turns off filtering while a gateway is down': (t) => loseGateway(t, cluster, user, version.image),
-    async 'operates gateways of the last release'(t) {
-      await gateways.upgrade(cluster, await gateways.loadVersion(t, cluster, RELEASED));
+    async 'operates gateways of 0.1.0'(t) {
+      await gateways.upgrade(cluster, await gateways.loadVersion(t, cluster, RELEASE_0_1));
       await gateways.reachStage(cluster, 'observe');
       const ring = ['--ring', ringName(SERF)];
       matches(t, await user.run('status'), { code: 0, stdout: containing(`${2 * SIZE} fences in 2 rings on 2 nodes`) });

@@ -1,19 +1,19 @@
-/** A second gossip port and a newly known app behind a real gateway, and what the last release makes of their kernel rules after a rollback. */
+/** A second gossip port and a newly known app behind a real gateway, and what 0.1.0 makes of their kernel rules after a rollback. */
 import t from 'tap';
-import { buildRelease, copyDist, RELEASED, requireRelease } from '../lab/dist.ts';
+import { buildRelease, copyDist, RELEASE_0_1, requireRelease } from '../lab/dist.ts';
 import { type LabPod, startGateway } from '../lab/gateway.ts';
 import { createLab, type Host } from '../lab/lab.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
 import { containing, lacks, matches } from '../matches.ts';
 import { startMember, until } from './transparent-kit.ts';
 
-const skip = requireTools([...LAB_TOOLS, 'setcap']) || requireRelease(RELEASED);
+const skip = requireTools([...LAB_TOOLS, 'setcap']) || requireRelease(RELEASE_0_1);
 
 const rulesIn = (host: Host): string => host.exec('nft', ['list', 'ruleset']);
 
 t.test('a second port is reported and fenced, and a rollback leaves no rules of the new rings', { skip }, async (t) => {
   const lab = createLab({ name: 'gw-new' });
-  const [released, dist] = [buildRelease(RELEASED), copyDist()];
+  const [released, dist] = [buildRelease(RELEASE_0_1), copyDist()];
   t.teardown(() => lab.close().then(released.remove).then(dist.remove));
   const [cortex, single, node] = [lab.addHost('cortex'), lab.addHost('single'), lab.addHost('node')];
   await Promise.all([startMember(cortex, 7946), startMember(cortex, 9094, 9101), startMember(single, 9094)]);
