@@ -4,7 +4,7 @@
  */
 
 import type { PodDirectory } from '../../core/gossip/merge/pod-directory.ts';
-import type { Claim, PodRef } from '../../core/policy/allowances.ts';
+import { AGE_UNKNOWN, type Claim, type PodRef } from '../../core/policy/allowances.ts';
 import type { FenceConfig } from '../../inputs/config/resolve.ts';
 import { type AdminAnswer, type AnsweredFence, fencesOfRing } from '../probe/fleet.ts';
 
@@ -43,7 +43,7 @@ export async function findFenceClaim(address: string, options: FenceClaimOptions
 async function findRosterClaim(address: string, options: FenceClaimOptions): Promise<Claim | undefined> {
   const [fence] = fencesOfRing(options.roster(address), options.config());
   if (fence === undefined) return undefined;
-  const claim = { address, holder: podOf(fence), asOfMs: 0 };
+  const claim = { address, holder: podOf(fence), asOfMs: AGE_UNKNOWN };
   // The roster of an earlier release names no pod. Its entry may be about any pod that has had the address.
   if (claim.holder === undefined && options.directory?.at(new Set([address])).length !== 0) return undefined;
   return (await options.accepts(claim)) ? claim : undefined;

@@ -7,7 +7,7 @@
 
 import type { Clock } from '../../base/process/clock.ts';
 import { DNS_AGE_MS } from '../../core/policy/admission.ts';
-import type { Claim } from '../../core/policy/allowances.ts';
+import { AGE_UNKNOWN, type Claim } from '../../core/policy/allowances.ts';
 import type { AllowanceTable } from '../../inputs/discovery/allowance-table.ts';
 import type { UnclearPeer } from '../../proxy/contract.ts';
 import type { IdentityProbe, IdentityProbeOptions } from '../probe/identity-probe.ts';
@@ -71,7 +71,7 @@ export function createTemporaryAdmission(options: TemporaryAdmissionOptions): Te
     const areSourcesCurrent = answeredMs !== undefined && clock.now() - answeredMs >= DNS_AGE_MS;
     const row = areSourcesCurrent ? undefined : rememberedMembers.of(address);
     if (row === undefined) return undefined;
-    const claim = { address, holder: row.pod ?? allowances.holderOf(address, row.atMs), asOfMs: 0 };
+    const claim = { address, holder: row.pod ?? allowances.holderOf(address, row.atMs), asOfMs: AGE_UNKNOWN };
     const members = row.members.map((member) => ({ ...member, address }));
     return (await checks.accepts(claim)) ? { claim, members, atMs: row.atMs } : undefined;
   };
@@ -89,10 +89,10 @@ export function createTemporaryAdmission(options: TemporaryAdmissionOptions): Te
       ofFence = await checks.fenceClaim(address);
       return accept(ofFence);
     };
-    // A cluster label names no pod, so attribute it to the fence's pod, or else to the last pod at the address.
+    // A cluster label names no pod, so attribute it to the fence's pod, or else to a pod that had the address recently.
     const byLabel = async (): Promise<boolean> =>
       (await checks.respondsWithOwnLabel(address)) &&
-      accept(ofFence ?? { address, holder: allowances.holderOf(address, 0), asOfMs: askedMs });
+      accept(ofFence ?? { address, holder: allowances.holderOf(address, askedMs), asOfMs: askedMs });
     // The label is cheaper to check, but only the fence can name the holder.
     const probe = checks.createProbe(checks.knowsPods ? [byFence, byLabel] : [byLabel, byFence]);
     const outcome = await probe(address, stored?.members ?? []);

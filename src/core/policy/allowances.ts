@@ -41,14 +41,17 @@ export interface KnownPods {
   at(address: string): readonly PodRecord[];
 }
 
+/** The value of `Claim.asOfMs` for evidence of unknown age. Any address that the API server shows overrides it. */
+export const AGE_UNKNOWN = 0;
+
 /** Evidence that a member of the ring has an address. */
 export interface Claim {
   readonly address: string;
   /** Undefined if the evidence names no pod, as with sidecars, hosts and earlier releases. */
   readonly holder: PodRef | undefined;
   /**
-   * When the evidence was known to be true, or 0 if its age is unknown. The API server learns of a new address some
-   * seconds late, so a claim overrides the addresses that the API server had shown before this time.
+   * When the evidence was known to be true. The API server learns of a new address some seconds late, so a claim
+   * overrides the addresses that the API server had shown before this time.
    */
   readonly asOfMs: number;
 }
@@ -70,6 +73,8 @@ export interface AllowanceFacts {
   readonly ring: string;
   /** Undefined if the fence does not run in a gateway. */
   readonly pods: KnownPods | undefined;
+  /** False while the pods come from a cache, because the API server is unreachable. */
+  readonly arePodsCurrent: boolean;
   /** The time by which every source had responded at least once. Undefined until then. */
   readonly answeredMs: number | undefined;
   /** Whether the pod list has the address. */
@@ -94,12 +99,13 @@ function hasExpired({ basis, sinceMs, untilMs }: Allowance, { nowMs, answeredMs 
  * Whether the API server shows that the claim is no longer true. A pod that is merely missing from the watch refutes
  * nothing, because losing a member is worse than allowing an address for another minute.
  */
-export function isRefuted(claim: Claim, { ring, pods }: Pick<AllowanceFacts, 'ring' | 'pods'>): boolean {
+export function isRefuted(claim: Claim, { ring, pods, arePodsCurrent }: AllowanceFacts): boolean {
   if (pods === undefined) return false;
   const { address, holder, asOfMs } = claim;
   const isNewer = ({ placedMs }: PodRecord): boolean => placedMs > asOfMs;
   const record = holder && pods.get(holder.uid);
   if (record?.state === 'gone') return true;
+  if (!arePodsCurrent) return false;
   const isElsewhere = record !== undefined && record.addresses.length > 0 && !record.addresses.includes(address);
   if (isElsewhere && isNewer(record)) return true;
   // Pods with hostNetwork share their address. A pod of the same ring is about to be listed, so the address stays

@@ -153,6 +153,7 @@ export class FenceAdmission {
       clock,
       ring: options.gateway?.ring ?? '',
       pods: options.gateway?.pods,
+      arePodsCurrent: () => this.#arePodsCurrent(),
       answeredMs: () => this.#answeredMs,
       isListedPod: (address) => this.#listed.has(address) && !this.listedByDns().includes(address),
       onChange: () => this.#updateRules(),
@@ -262,7 +263,11 @@ export class FenceAdmission {
   }
 
   #isCurrent(): boolean {
-    return this.answered() && this.sources().every(({ kind, problem }) => kind !== 'pods' || problem === undefined);
+    return this.answered() && this.#arePodsCurrent();
+  }
+
+  #arePodsCurrent(): boolean {
+    return this.sources().every(({ kind, problem }) => kind !== 'pods' || problem === undefined);
   }
 
   /** Whether every source has answered at least once. */

@@ -2,6 +2,7 @@
 
 import { type Clock, every, within } from '../../base/process/clock.ts';
 import {
+  AGE_UNKNOWN,
   type Allowance,
   type AllowanceFacts,
   type Claim,
@@ -20,6 +21,7 @@ export interface AllowanceTableOptions extends Pick<AllowanceFacts, 'ring' | 'is
   readonly clock: Clock;
   /** Undefined if the fence does not run in a gateway. */
   readonly pods: PodRecords | undefined;
+  arePodsCurrent(): boolean;
   answeredMs(): number | undefined;
   /** Called when `grant` or `review` has changed the result of `addresses`. */
   onChange(): void;
@@ -57,7 +59,7 @@ export class AllowanceTable {
   async accepts(claim: Claim, waitMs: number): Promise<boolean> {
     const { clock, pods } = this.#options;
     if (pods !== undefined && claim.holder !== undefined) await within(clock, waitMs, pods.confirm(claim.holder));
-    return !isRefuted(claim, this.#options);
+    return !isRefuted(claim, this.#facts());
   }
 
   /** Allows the claimed address for at most `forMs`. Returns false if such an allowance would already have ended. */
@@ -83,8 +85,10 @@ export class AllowanceTable {
     for (const address of before) if (!this.#graceAddresses.has(address)) this.#inGrace.delete(address);
     for (const address of addresses.filter((one) => !before.has(one))) {
       const holder = pods?.lastHolder(ring, address, sinceMs);
+      // Without a holder, the pod that has the address now may be the very one that the source listed.
+      const asOfMs = holder === undefined ? sinceMs : AGE_UNKNOWN;
       const untilMs = Number.POSITIVE_INFINITY;
-      this.#inGrace.set(address, { address, holder, asOfMs: 0, basis: 'grace', sinceMs, untilMs });
+      this.#inGrace.set(address, { address, holder, asOfMs, basis: 'grace', sinceMs, untilMs });
     }
   }
 
@@ -127,7 +131,7 @@ export class AllowanceTable {
   }
 
   #facts(): AllowanceFacts {
-    const { clock, ring, pods, isListedPod, answeredMs } = this.#options;
-    return { nowMs: clock.now(), ring, pods, isListedPod, answeredMs: answeredMs() };
+    const { clock, ring, pods, isListedPod, arePodsCurrent, answeredMs } = this.#options;
+    return { nowMs: clock.now(), ring, pods, isListedPod, arePodsCurrent: arePodsCurrent(), answeredMs: answeredMs() };
   }
 }

@@ -43,6 +43,7 @@ function stand({ isGateway = false } = {}) {
     ring: RING,
     pods: isGateway ? cluster.records : undefined,
     isListedPod: () => now.isPodListed,
+    arePodsCurrent: () => true,
     answeredMs: () => now.dnsMs,
     onChange() {
       letIn = allowances.addresses();
@@ -260,6 +261,8 @@ t.test('a response with the cluster label is attributed to the last pod at the a
   it.cluster.delete('a');
   await it.clock.pass(5_000);
   t.strictSame([it.letIn(), await it.lookUp(CALLED)], [[], false]);
+  await it.clock.pass(DNS_AGE_MS);
+  t.equal(await it.lookUp(CALLED), true, 'a later response comes from a new owner');
 });
 
 t.test('a fence that names no pod is allowed at the address of a deleted pod', async (t) => {

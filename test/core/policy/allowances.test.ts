@@ -21,7 +21,15 @@ function ends(records: readonly PodRecord[] | undefined, fields: Partial<Allowan
   };
   return hasEnded(
     { address: ADDRESS, holder: { uid: 'holder' }, basis: 'probe', ...times, ...fields },
-    { nowMs: GRANTED_MS + 2, ring: 'blue', pods, answeredMs: 1, isListedPod: () => false, ...facts },
+    {
+      nowMs: GRANTED_MS + 2,
+      ring: 'blue',
+      pods,
+      arePodsCurrent: true,
+      answeredMs: 1,
+      isListedPod: () => false,
+      ...facts,
+    },
   );
 }
 
@@ -44,6 +52,7 @@ t.test('after a reboot, a probe overrides the addresses that the API server stil
   for (const stale of [pod({ addresses: ['10.0.0.4'], ...BEFORE }), otherPod(BEFORE)]) {
     t.equal(ends([stale]), false);
     t.equal(ends([stale], { asOfMs: 0 }), true, 'evidence of unknown age does not');
+    t.equal(ends([stale], { asOfMs: 0 }, { arePodsCurrent: false }), false, 'unless the pods come from a cache');
   }
 });
 

@@ -17,6 +17,7 @@ function setUp() {
     clock,
     ring: RING,
     pods: cluster.records,
+    arePodsCurrent: () => true,
     answeredMs: () => answeredMs,
     isListedPod: () => false,
     onChange() {
@@ -102,6 +103,8 @@ t.test('the grace period ends with the pod that had the address', async (t) => {
   const { clock, cluster, table } = setUp();
   cluster.put('a', [ADDRESS]);
   cluster.delete('a');
+  // DNS listed this pod, which the gateway knows under another ring name.
+  cluster.put('b', ['10.0.0.9'], { ring: 'green' });
   const review = async (addresses: readonly string[]) => {
     table.setGrace(addresses);
     table.review();
@@ -118,7 +121,7 @@ t.test('the grace period ends with the pod that had the address', async (t) => {
 t.test('the oldest allowance is dropped at the limit, and a stopped table sends no requests', async (t) => {
   const { clock, cluster } = setUp();
   const options = { ring: RING, answeredMs: () => undefined, isListedPod: () => false, onChange() {} };
-  const table = new AllowanceTable({ ...options, clock, pods: cluster.records });
+  const table = new AllowanceTable({ ...options, clock, pods: cluster.records, arePodsCurrent: () => true });
   for (let i = 0; i <= GRANTED_MAX; i++)
     table.grant({ address: `${i}`, holder: refOf('a'), asOfMs: 0 }, 'probe', 600_000);
   t.strictSame([table.addresses().length, table.addresses()[0]], [GRANTED_MAX, '1']);
