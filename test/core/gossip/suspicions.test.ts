@@ -35,7 +35,9 @@ t.test('a member is reported after three refuted suspicions, until they stop', a
   flap(1, 30_000);
   const sinceMs = START_MS + 30_000;
   const lastMs = START_MS + 90_000;
-  t.strictSame(flapping(), [{ name: 'slow', address: '10.0.0.1', count: 3, sinceMs, lastMs, accusers: ['accuser'] }]);
+  t.strictSame(flapping(), [
+    { name: 'slow', address: '10.0.0.1', port: 7946, count: 3, sinceMs, lastMs, accusers: ['accuser'] },
+  ]);
   t.strictSame(flapping(REPEATED_SUSPICIONS.keptMs + 1), []);
 });
 
