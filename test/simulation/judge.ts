@@ -25,6 +25,14 @@ export function keepsOutMergedMember(ring: SimulatedRing, { fenced, status }: Si
   return status?.verdict === 'CutOff' && foreignersIn(unfenced, 0).living.length > 0;
 }
 
+/**
+ * Whether a member is cut off, and `auto` may not return the ring to `accept` because a pod's annotation keeps its fence higher
+ * (docs/design/diagnosis.md#automatic-return-to-accept). Someone must then run the command that the status gives.
+ */
+export function needsManualStepBack({ model }: SimulatedRing, { status }: Sight): boolean {
+  return status?.verdict === 'CutOff' && isBelow('accept', model.podAnnotation ?? 'accept');
+}
+
 function stageFaults(ring: SimulatedRing, canAdvance: boolean): readonly string[] {
   const fences = ring.fences();
   const faults: string[] = [];

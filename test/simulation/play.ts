@@ -17,7 +17,7 @@ import {
 } from '../days/judge.ts';
 import { AllowanceWatch } from './allowance-watch.ts';
 import { Cluster } from './cluster.ts';
-import { judgeStages, keepsOutMergedMember } from './judge.ts';
+import { judgeStages, keepsOutMergedMember, needsManualStepBack } from './judge.ts';
 import { type LogLine, World } from './model/world.ts';
 import { perform } from './operations.ts';
 import { ReportWatch } from './report-watch.ts';
@@ -150,7 +150,8 @@ class RoundPlayer {
       const falseAlarms = falseAlarmsIn(sight);
       if (falseAlarms.length > 0) return falseAlarms;
       // The round's end starts the missing gateway, and the ring must be whole after that.
-      const awaitsGateway = !judgesStages && !this.#isUndone && keepsOutMergedMember(ring, sight);
+      const lacksGateway = !judgesStages && !this.#isUndone;
+      const awaitsGateway = lacksGateway && keepsOutMergedMember(ring, sight);
       if (awaitsGateway && areFencedMembersHealthy(ring, sight)) return [];
       const judgement = judge(sight, this.#circumstancesOf(ring));
       // A ring that is excused for a gap cannot advance.
@@ -164,7 +165,8 @@ class RoundPlayer {
       }
       const steadyMs = judgement.isWhole ? STEADY_MS : STEADY_BROKEN_MS;
       if (faults.length === 0 && world.nowMs - steady.sinceMs >= steadyMs) return [];
-      if (judgement.needsRemedy) await this.#followRemedy(ring, followed);
+      if (judgement.needsRemedy || (lacksGateway && needsManualStepBack(ring, sight)))
+        await this.#followRemedy(ring, followed);
     }
     const says = `its status says: ${readyOf(ring.status())?.message}`;
     return faults.length > 0 ? [...faults, says] : ['STAGE: the ring does not settle', says];
