@@ -56,7 +56,7 @@ export const PEER_PORTS_MAX = 16;
 
 /** A gossip port of the ring's pods that a gateway cannot intercept in one pod. */
 export type RefusedPort =
-  | { readonly port: number; readonly cause: 'proxy_port' | 'app_port' | 'limit' }
+  | { readonly port: number; readonly cause: 'proxy_port' | 'app_port' | 'well_known' | 'limit' }
   | { readonly port: number; readonly cause: 'other_ring'; readonly otherRing: string };
 
 /** The gossip ports that a gateway has found on the ring's pods, other than those in the fence's settings. */
@@ -86,6 +86,8 @@ function whyRefused(refused: RefusedPort): string {
       return `a fence in this pod uses port ${refused.port} as its transparent.proxyPort`;
     case 'app_port':
       return `this pod declares port ${refused.port} for something other than gossip`;
+    case 'well_known':
+      return `port ${refused.port} is a well-known port, which the app may need for other services`;
     case 'limit':
       return `a fence intercepts at most ${PEER_PORTS_MAX} ports besides its own`;
   }

@@ -10,6 +10,12 @@ import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import type { Ports } from '../../proxy/transparent/kernel/ports.ts';
 import type { Membership } from './membership.ts';
 
+/**
+ * Intercepting a port blocks the app's connections to every other service on that port. Ports below this number, such
+ * as those of DNS and HTTPS, are never taken from a pod, so that one wrong annotation cannot break a whole ring's apps.
+ */
+const RING_PORT_MIN = 1_024;
+
 export interface RingPod {
   readonly pod: Pick<Pod, 'namespace' | 'running'>;
   readonly rings: readonly Pick<Membership, 'cluster' | 'port'>[] | undefined;
@@ -102,6 +108,7 @@ export function allocateRingPorts(requests: readonly PortRequest[], appPorts: re
     if (otherRing !== undefined) return { port, cause: 'other_ring', otherRing };
     if (requests.some(({ proxyPort }) => proxyPort === port)) return { port, cause: 'proxy_port' };
     if (appPorts.includes(port)) return { port, cause: 'app_port' };
+    if (port < RING_PORT_MIN) return { port, cause: 'well_known' };
     if (request.peerPorts.length + intercepted.length >= PEER_PORTS_MAX) return { port, cause: 'limit' };
     ringAt.set(port, request.ring);
     intercepted.push(port);

@@ -7,10 +7,11 @@ t.test('the note about refused ports gives the first port, its cause and the fix
     [{ port: 8302, cause: 'other_ring', otherRing: 'wan' }, /uses port 8302 for the ring wan\. .* another port\.$/],
     [{ port: 17_946, cause: 'proxy_port' }, /uses port 17946 as its transparent\.proxyPort\. .* another port\.$/],
     [{ port: 9095, cause: 'app_port' }, /declares port 9095 for something other than gossip\. .* another port\.$/],
+    [{ port: 443, cause: 'well_known' }, /port 443 is a well-known port, .* another port\.$/],
     [{ port: 8000, cause: 'limit' }, /at most 16 ports besides its own\. .* fewer different gossip ports\.$/],
   ];
   for (const [refused, expected] of cases) matches(t, refusedPortsNote([refused]), [expected]);
-  matches(t, refusedPortsNote(cases.map(([refused]) => refused)), [/gossip on port 8302 and 3 more, /]);
+  matches(t, refusedPortsNote(cases.map(([refused]) => refused)), [/gossip on port 8302 and 4 more, /]);
   t.strictSame(refusedPortsNote([]), []);
 });
 

@@ -34,12 +34,13 @@ t.test("the ports come only from the ring's own pods", async (t) => {
 });
 
 t.test('a port that clashes is refused, and the others are intercepted', async (t) => {
-  const traces = request({ peerPorts: [7950], listed: [7946, 7947, 7950, 8302, 9095, 17_947] });
+  const traces = request({ peerPorts: [7950], listed: [443, 7946, 7947, 7950, 8302, 9095, 17_947] });
   const wan = request({ ring: 'wan', port: 8302, proxyPort: 17_947, listed: [8302] });
   t.strictSame(allocateRingPorts([traces, wan], [9095]), [
     {
       intercepted: [7947],
       refused: [
+        { port: 443, cause: 'well_known' },
         { port: 8302, cause: 'other_ring', otherRing: 'wan' },
         { port: 9095, cause: 'app_port' },
         { port: 17_947, cause: 'proxy_port' },
