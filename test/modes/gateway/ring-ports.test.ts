@@ -73,7 +73,7 @@ t.test('ports that are no longer listed', async (t) => {
     if (tracker.hasChanges()) tracker.recordInstalled(tracker.planned());
     return tracker.of(7946).intercepted;
   };
-  t.strictSame(list([443, 7946, 7947]), [443, 7947]);
+  t.strictSame(list([4317, 7946, 7947]), [4317, 7947]);
   t.strictSame(list([7946], [7947]), [7947], 'a port that no member used is released');
   t.strictSame(list([7946]), [7947], 'a port stays after the fence has forgotten its members');
 
