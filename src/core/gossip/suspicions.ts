@@ -21,7 +21,7 @@ export interface FlappingMember {
   readonly port: number;
   /** How many suspicions the member has refuted. */
   readonly count: number;
-  /** The times of the first and the last suspicion. */
+  /** The times of the first and the last refuted suspicion. */
   readonly sinceMs: number;
   readonly lastMs: number;
   /**
@@ -51,6 +51,8 @@ interface Series {
   /** The incarnation number and the time of the last suspicion. */
   incarnation: number;
   lastMs: number;
+  /** The time of the suspicion before the last one. */
+  previousMs: number;
 }
 
 export class Suspicions {
@@ -75,10 +77,20 @@ export class Suspicions {
     if (series?.incarnation !== incarnation) {
       if (!continues(series, member.address, incarnation, atMs)) {
         const { address } = member;
-        series = { name, address, sinceMs: atMs, accusers: new Set(), count: 0, incarnation, lastMs: atMs };
+        series = {
+          name,
+          address,
+          sinceMs: atMs,
+          accusers: new Set(),
+          count: 0,
+          incarnation,
+          lastMs: atMs,
+          previousMs: atMs,
+        };
       }
       series.count++;
       series.incarnation = incarnation;
+      series.previousMs = series.lastMs;
       series.lastMs = atMs;
       this.#table.put(name, series, false);
     }
@@ -94,11 +106,14 @@ export class Suspicions {
   }
 
   #report(series: Series, nowMs: number): FlappingMember | undefined {
-    const { name, address, sinceMs, lastMs } = series;
+    const { name, address, sinceMs } = series;
     const member = this.#members.get(name);
-    if (member?.address !== address || nowMs - lastMs > REPEATED_SUSPICIONS.keptMs) return undefined;
+    if (member?.address !== address || nowMs - series.lastMs > REPEATED_SUSPICIONS.keptMs) return undefined;
     const mayReturn = member.state === 'dead' && nowMs - member.stateSinceMs <= REAPED_MS;
-    const count = member.incarnation > series.incarnation ? series.count : series.count - 1;
+    // The last suspicion may be right, so it counts only once the member has refuted it.
+    const isRefuted = member.incarnation > series.incarnation;
+    const count = isRefuted ? series.count : series.count - 1;
+    const lastMs = isRefuted ? series.lastMs : series.previousMs;
     const isRepeated = count >= REPEATED_SUSPICIONS.count && lastMs - sinceMs >= REPEATED_SUSPICIONS.spanMs;
     if (!isRepeated || !(isAliveOrSuspect(member) || mayReturn)) return undefined;
     return { name, address, port: member.port, count, sinceMs, lastMs, accusers: [...series.accusers].sort() };

@@ -48,6 +48,16 @@ t.test('one slow moment, and rare suspicions, are not reported', async (t) => {
   t.strictSame([burst.flapping(), rare.flapping()], [[], []]);
 });
 
+t.test('a suspicion that is not refuted does not lengthen an earlier slow moment', async (t) => {
+  const { flap, flapping, hear, state } = ring();
+  flap(3, 2_000);
+  state.atMs += REPEATED_SUSPICIONS.spanMs;
+  hear(suspect('slow', state.incarnation));
+  t.strictSame(flapping(), []);
+  hear(alive('slow', '10.0.0.1', { Incarnation: state.incarnation + 1 }));
+  t.equal(flapping()[0]?.count, 4);
+});
+
 t.test('a member that stays dead, leaves or moves is no longer reported', async (t) => {
   const died = ring();
   died.flap(3, 30_000);
