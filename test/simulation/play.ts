@@ -204,7 +204,9 @@ class RoundPlayer {
 
 /** The operation of an ordinary day that has the same documented limits, if there is one. */
 function asDayOperation(operation: SceneOperation): Operation | [] {
-  const { kind } = operation;
+  const { kind, words } = operation;
+  // A gateway cannot fence a new pod before its watch has delivered it. After a second's delay, the member still has time to refute a suspicion.
+  if (kind === 'lag-watch' && words[1] === 'pods' && words[2] !== '1') return { ...operation, kind: 'lose-api' };
   if (kind === 'short-lived' || kind === 'force-delete') return { ...operation, kind: 'recycle' };
   return kind in DAY_SHAPES && kind !== 'lower' ? (operation as Operation) : [];
 }
