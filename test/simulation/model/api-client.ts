@@ -65,8 +65,8 @@ export class ApiClient implements WritableApi {
     const deleted = server.listDeleted(resource).filter((object) => isWanted(object, namespace, query));
     const metadata = { resourceVersion: `${server.version}` };
     await this.#process.sleep(LATENCY_MS);
-    // A request for one pod by name is no list of the members, and says nothing about the pods that had that name before.
-    if (resource === 'pods' && !query['fieldSelector']?.includes('metadata.name=')) {
+    // A look-up by name or address is no list of the members. A pod that it omits need not have been deleted.
+    if (resource === 'pods' && query['fieldSelector'] === undefined) {
       for (const pod of objects) this.deletionLog.recordPresent(pod);
       for (const pod of deleted) this.deletionLog.recordGone(pod, this.#node.world.nowMs);
     }
