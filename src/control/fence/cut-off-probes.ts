@@ -28,6 +28,8 @@ import type { FenceParts } from './parts.ts';
 const REPLY_MS = 2_000;
 /** How many alive members are pinged to check that this pod can open gossip connections at all. */
 const CONTROL_MEMBERS_MAX = 2;
+/** How many alive members are checked for a running fence, to choose those. */
+const CONTROL_CANDIDATES_MAX = 8;
 
 export async function examine(
   fence: FenceParts,
@@ -63,7 +65,7 @@ export async function examine(
     if (result.outcome === 'unable') return 'absent';
     const wasAccepted = result.because !== 'absent';
     if (how.clock.now() - startMs < 0.9 * REPLY_MS) return wasAccepted ? 'rebuffs' : 'absent';
-    return wasAccepted || !(await isEgressBlocked(adoption, how)) ? 'hangs' : 'absent';
+    return wasAccepted || !(await isEgressBlocked(fence, adoption, how)) ? 'hangs' : 'absent';
   };
   const reply = await replyTo(wireConnection(fence, adoption, transport));
   // If one of our fences runs at the address, further probes are normally unnecessary. The exception is a pod that
@@ -100,14 +102,16 @@ export async function examine(
 }
 
 /**
- * Whether this pod cannot connect even to members that are alive, for example because of a NetworkPolicy. A connection
- * that times out then says nothing about its destination.
+ * Whether this pod cannot connect even to alive members whose fences are running, for example because of a
+ * NetworkPolicy. A connection that times out then says nothing about its destination. Members whose fences are down
+ * prove nothing, because the kernel fallback drops a new pod's connections too.
  */
-async function isEgressBlocked(adoption: FenceAdoption, how: PushPullOptions): Promise<boolean> {
+async function isEgressBlocked(fence: FenceParts, adoption: FenceAdoption, how: PushPullOptions): Promise<boolean> {
   const alive = adoption.evidence.evidence().filter((row) => row.state === 'alive' && !isForeignMember(row));
-  const results = await Promise.all(
-    alive.slice(0, CONTROL_MEMBERS_MAX).map(({ address, port }) => pingAs(how, { address, port }, REPLY_MS)),
-  );
+  const candidates = alive.slice(0, CONTROL_CANDIDATES_MAX);
+  const answers = await Promise.all(candidates.map(({ address }) => queryFence(fence, adoption, address)));
+  const controls = candidates.filter((_, i) => answers[i]?.fence === 'ours').slice(0, CONTROL_MEMBERS_MAX);
+  const results = await Promise.all(controls.map(({ address, port }) => pingAs(how, { address, port }, REPLY_MS)));
   return results.length > 0 && results.every((result) => result.outcome === 'silent' && result.because === 'absent');
 }
 
