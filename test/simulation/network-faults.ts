@@ -13,8 +13,12 @@ const BLOCK_MS = REPORTED_WITHIN_MS + 60_000;
 /** A ring has recovered when its members have logged no problem for this long. */
 const RECOVERED_MS = 20_000;
 const POLL_MS = 2_500;
-/** Both are long enough for a member to be suspected, and too short for it to be declared dead. */
-const STALL_MS = { app: 3_000, network: 2_000 } as const;
+/**
+ * Both are long enough for a member to be suspected, and too short for anyone to be declared dead. If the network stalled
+ * for longer than a probe interval, the stalled member's own accusations would be dropped. The accused peer could then
+ * miss its chance to refute them, with or without fences.
+ */
+const STALL_MS = { app: 3_000, network: 1_000 } as const;
 
 const PROTOCOLS: Readonly<Record<string, readonly Protocol[]>> = { tcp: ['tcp'], udp: ['udp'], both: ['tcp', 'udp'] };
 
