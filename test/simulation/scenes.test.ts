@@ -48,6 +48,10 @@ const SCENES: Readonly<Record<string, string>> = {
   'suspicions during a cut-off on another node are not blamed on the network': `
     stage logs accept spec;
     lose-api then lose-api then lose-api, command logs enforce gateway 2 forced`,
+  'suspicions while a fence on another node is lowered are not blamed on the network': `
+    command agents label fleet 1 forced then wait 60;
+    stall agents 0 app; stall agents 0 app; stall agents 2 app;
+    annotate-pod agents observe then annotate-pod agents none then wait 15`,
   'a member whose outgoing connections are blocked does not blame the kernel fallback of an idle pod': `
     block traces 0 out tcp, lose-image 2`,
   "a ring's first fleet command raises a new pod, although a gateway has not reported that it took the command": `

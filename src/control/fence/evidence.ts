@@ -184,6 +184,8 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
   const staleDestinationTracker = createStaleDestinationTracker(parts.memory.windowMs);
   const rejections = new MemberRejections(parts);
   let last: EvidenceSnapshot | undefined;
+  let regressed: ReadonlySet<string> = new Set();
+  let lastLabelLossMs = 0;
   let spare: ReadonlySet<string> = new Set();
   let labellingSinceMs: Situation['labellingSinceMs'];
   /** When each address last belonged to a pod that did not use its gossip port. Entries expire after memory.window. */
@@ -252,8 +254,12 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
         (address) => admission.shared(address),
         situation,
       );
+      for (const { name, address, lastMs } of seen.fallbacks)
+        if (name !== undefined && !regressed.has(address)) lastLabelLossMs = Math.max(lastLabelLossMs, lastMs);
+      regressed = new Set(seen.fallbacks.map(({ address }) => address));
       return seen.fallbacks;
     },
+    lastLabelLossMs: () => lastLabelLossMs,
     staleDestinations() {
       const seen = currentSnapshot();
       const { evidence, nowMs } = seen.situation;

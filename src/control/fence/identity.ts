@@ -164,6 +164,11 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
   const unreachable = new UnreachableMembers({
     clock,
     round,
+    async isFenceDown(address) {
+      const pod = fence.env.podAt?.(address);
+      const shouldHaveFence = pod !== undefined && pod.whySkipped === undefined;
+      return shouldHaveFence && adminPort !== 0 && !isStopped && (await probes.queryAdmin(address)).outcome === 'none';
+    },
     members: () =>
       gossip?.members(context.now()).flatMap((member) => {
         // The fence updates `lastHeardMs` by looking at each frame's source address. That does not work if the member

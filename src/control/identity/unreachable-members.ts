@@ -45,6 +45,8 @@ export interface UnreachableMembersOptions {
   members(): readonly WatchedMember[];
   /** Returns an object for sending one round of pings, or undefined while the fence cannot send pings. */
   round(): PingRound | undefined;
+  /** Whether the member at the address should have a fence, and that fence is not running. Never rejects. */
+  isFenceDown(address: string): Promise<boolean>;
 }
 
 interface Failures {
@@ -124,8 +126,10 @@ export class UnreachableMembers {
     failures.pingedMs = clock.now();
     const result = await round.stream({ name, address, port });
     if (result.outcome === 'unable') return;
-    if (result.outcome === 'silent' && result.because === 'absent') extend(failures, clock.now());
     // Only `absent` means that the connection failed. Otherwise the member accepted it, so stop tracking the member.
+    const hasFailed = result.outcome === 'silent' && result.because === 'absent';
+    // While the member's fence is down, the kernel fallback may drop the connection. That is no network fault.
+    if (hasFailed && !(await this.#options.isFenceDown(address))) extend(failures, clock.now());
     else this.#watched.delete(key);
   }
 }

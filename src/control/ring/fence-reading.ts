@@ -79,6 +79,8 @@ export interface FenceReading {
   readonly cutOffs: readonly CutOff[];
   /** When a member was last known to be cut off, or 0 if never. */
   readonly lastCutOffMs: number;
+  /** When a member last stopped sending the cluster label, or 0 if never. */
+  readonly lastLabelLossMs: number;
   readonly healthProblems: HealthProblems;
   readonly alarms: readonly MergeAlarm[];
   readonly warnings: readonly MergeWarning[];
@@ -130,6 +132,7 @@ export function readFence(fence: FenceState, nowMs: number): FenceReading {
     warmingUp: gossip?.warmingUp(nowMs) ?? true,
     cutOffs: fence.adoption.cutOffs(),
     lastCutOffMs: fence.adoption.lastCutOffMs(),
+    lastLabelLossMs: evidence.lastLabelLossMs(),
     healthProblems: healthProblemsOf(fence, nowMs),
     alarms: mergeAlarmsOf(fence, nowMs),
     warnings: mergeWarningsOf(fence, nowMs),

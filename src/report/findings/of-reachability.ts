@@ -48,7 +48,7 @@ function withoutMergeCause({ members }: RingReading, reports: readonly FlappingM
  * A flapping member is one that memberlist repeatedly suspects. Fences can cause flapping if their stages are too far
  * apart, or if they reject a member. This function drops the reports of flapping that fences may have caused. It keeps
  * a report only if the suspicions continued after a fence last changed its stage, cut off a member, or rejected a
- * member's traffic.
+ * member's traffic. If a fence on another node is lowered, the only local sign is that its member loses the label.
  */
 function withoutFenceCause({ fences, members }: RingReading, reports: readonly FlappingMember[]): FlappingMember[] {
   if (reports.length === 0) return [];
@@ -63,7 +63,7 @@ function withoutFenceCause({ fences, members }: RingReading, reports: readonly F
     .reduce((latest, { lastMs }) => Math.max(latest, lastMs), 0);
   const causedMs = Math.max(
     rejectedMs,
-    ...fences.flatMap(({ stageSinceMs, lastCutOffMs }) => [stageSinceMs, lastCutOffMs]),
+    ...fences.flatMap((fence) => [fence.stageSinceMs, fence.lastCutOffMs, fence.lastLabelLossMs]),
   );
   return reports.filter(({ lastMs }) => lastMs - causedMs >= REPEATED_SUSPICIONS.spanMs);
 }

@@ -142,6 +142,7 @@ export function fenceState(change: StateChange = {}): { readonly fence: FenceSta
         evidence: () => [],
         step: (to) => ({ to, readiness: 'safe', against: [], againstTotal: 0, notes: [] }),
         labelRegressions: () => [],
+        lastLabelLossMs: () => 0,
         staleDestinations: () => [],
         ambiguous: () => 0,
         needsFreshAnswers: () => false,

@@ -10,9 +10,17 @@ const ABSENT: PingResult = { outcome: 'silent', because: 'absent' };
 /** The app's connection to m-3 has just failed. */
 function scene() {
   const member = { ...PEER, name: 'm-3', state: 'alive' as MemberState, incarnation: 1, lastHeardMs: START_MS - 1 };
-  const state = { nowMs: START_MS, isSending: true, result: ABSENT as PingResult, pings: 0, walks: 0 };
+  const state = {
+    nowMs: START_MS,
+    isSending: true,
+    result: ABSENT as PingResult,
+    pings: 0,
+    walks: 0,
+    isFenceDown: false,
+  };
   const watch = new UnreachableMembers({
     clock: { now: () => state.nowMs },
+    isFenceDown: async () => state.isFenceDown,
     members() {
       state.walks++;
       return [{ ...member }];
@@ -52,6 +60,15 @@ t.test('one failed connection to a running member is confirmed by pings, and cle
   const before = [state.pings, state.walks];
   await pass(600);
   t.strictSame([state.pings, state.walks], before, 'it does nothing at rest');
+});
+
+t.test("failures while the member's fence is down do not count", async (t) => {
+  const { state, fail, pass } = scene();
+  state.isFenceDown = true;
+  t.strictSame(await pass(120, fail), []);
+  state.isFenceDown = false;
+  t.strictSame(await pass(15, fail), []);
+  t.strictSame(await pass(45, fail), ['m-3']);
 });
 
 t.test('a member that has died is neither pinged nor reported, however long gossip calls it alive', async (t) => {
