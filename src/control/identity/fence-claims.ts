@@ -16,7 +16,7 @@ export interface FenceClaimOptions {
   roster(address: string): AdminAnswer | undefined;
   /** Queries the admin port at the address. Never rejects. */
   query(address: string): Promise<AdminAnswer | undefined>;
-  /** Whether the API server does not refute the claim. */
+  /** Whether the claim is credible, given what the API server shows. */
   accepts(claim: Claim): Promise<boolean>;
   readonly directory: Pick<PodDirectory, 'at'> | undefined;
   now(): number;

@@ -45,7 +45,7 @@ export interface AddressChecks {
   createProbe(secondaryChecks: IdentityProbeOptions['secondaryChecks']): IdentityProbe;
   respondsWithOwnLabel(address: string): Promise<boolean>;
   fenceClaim(address: string): Promise<Claim | undefined>;
-  /** Whether the API server does not refute the claim. */
+  /** Whether the claim is credible, given what the API server shows. */
   accepts(claim: Claim): Promise<boolean>;
 }
 

@@ -31,8 +31,12 @@ export interface PodRecord extends PodRef {
   /** When the pod was first shown with these addresses. */
   readonly placedMs: number;
   readonly hostNetwork: boolean;
-  /** `unwatched`: the pod is not in the watch, but may still exist. `gone`: it was deleted, or has finished. */
-  readonly state: 'watched' | 'unwatched' | 'gone';
+  /**
+   * - `missing`: the pod has left the watch, and the API server has not yet said whether it still exists.
+   * - `unwatched`: the pod exists, but is not in the watch.
+   * - `gone`: the pod was deleted, or has finished.
+   */
+  readonly state: 'watched' | 'missing' | 'unwatched' | 'gone';
 }
 
 export interface KnownPods {
@@ -96,10 +100,19 @@ function hasExpired({ basis, sinceMs, untilMs }: Allowance, { nowMs, answeredMs 
 }
 
 /**
+ * Whether the claim may be used for a new allowance. A pod that has left the watch was most likely deleted, so it gets
+ * no new allowance until the API server has shown that it exists.
+ */
+export function isCredible(claim: Claim, facts: AllowanceFacts): boolean {
+  const isMissing = claim.holder !== undefined && facts.pods?.get(claim.holder.uid)?.state === 'missing';
+  return !isMissing && !isRefuted(claim, facts);
+}
+
+/**
  * Whether the API server shows that the claim is no longer true. A pod that is merely missing from the watch refutes
  * nothing, because losing a member is worse than allowing an address for another minute.
  */
-export function isRefuted(claim: Claim, { ring, pods, arePodsCurrent }: AllowanceFacts): boolean {
+function isRefuted(claim: Claim, { ring, pods, arePodsCurrent }: AllowanceFacts): boolean {
   if (pods === undefined) return false;
   const { address, holder, asOfMs } = claim;
   const isNewer = ({ placedMs }: PodRecord): boolean => placedMs > asOfMs;

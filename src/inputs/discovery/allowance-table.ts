@@ -7,7 +7,7 @@ import {
   type AllowanceFacts,
   type Claim,
   hasEnded,
-  isRefuted,
+  isCredible,
   type PodRef,
 } from '../../core/policy/allowances.ts';
 import type { PodRecords } from './pod-records.ts';
@@ -53,13 +53,13 @@ export class AllowanceTable {
   }
 
   /**
-   * Whether the API server does not refute the claim. If the holder is not in the watch, this waits up to `waitMs` for
-   * the API server. Never rejects.
+   * Whether the claim is credible. If the holder is not in the watch, this waits up to `waitMs` for the API server.
+   * Never rejects.
    */
   async accepts(claim: Claim, waitMs: number): Promise<boolean> {
     const { clock, pods } = this.#options;
     if (pods !== undefined && claim.holder !== undefined) await within(clock, waitMs, pods.confirm(claim.holder));
-    return !isRefuted(claim, this.#facts());
+    return isCredible(claim, this.#facts());
   }
 
   /** Allows the claimed address for at most `forMs`. Returns false if such an allowance would already have ended. */

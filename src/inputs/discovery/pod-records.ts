@@ -87,7 +87,7 @@ export class PodRecords implements KnownPods {
     this.#byAddress.apply({ removed, added: stillWatched });
     for (const record of removed) {
       this.#rememberPlaces(record);
-      if (!uids.has(record.uid)) this.#store({ ...record, state: 'unwatched' });
+      if (!uids.has(record.uid)) this.#store({ ...record, state: 'missing' });
     }
     for (const record of added) this.#store(record);
     this.#notify();
@@ -101,7 +101,8 @@ export class PodRecords implements KnownPods {
     const { uid } = pod;
     const record = this.get(uid);
     const { namespace, name } = record ?? pod;
-    if ((record !== undefined && record.state !== 'unwatched') || namespace === undefined || name === undefined) return;
+    const isSettled = record?.state === 'watched' || record?.state === 'gone';
+    if (isSettled || namespace === undefined || name === undefined) return;
     const nowMs = this.#clock.now();
     const isDue = nowMs - (this.#requestedMs.get(uid) ?? Number.NEGATIVE_INFINITY) >= CONFIRM_INTERVAL_MS;
     if (isDue && !this.#requests.has(uid) && this.#requests.size < CONFIRMATIONS_MAX) {

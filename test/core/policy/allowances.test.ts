@@ -1,6 +1,12 @@
 import t from 'tap';
 import { DNS_AGE_MS } from '../../../src/core/policy/admission.ts';
-import { type Allowance, hasEnded, type PodRecord, readPodRef } from '../../../src/core/policy/allowances.ts';
+import {
+  type Allowance,
+  hasEnded,
+  isCredible,
+  type PodRecord,
+  readPodRef,
+} from '../../../src/core/policy/allowances.ts';
 
 const ADDRESS = '10.0.0.3';
 const GRANTED_MS = 100_000;
@@ -42,6 +48,7 @@ t.test('the API server ends an allowance only with positive evidence', async (t)
   t.equal(ends([]), false, 'not seen yet');
   t.equal(ends([pod({ addresses: [] })]), false, 'no address yet');
   t.equal(ends([pod({ state: 'unwatched' })]), false, 'relabelled');
+  t.equal(ends([pod({ state: 'missing' })]), false, 'no response');
   t.equal(ends([pod({ rings: ['green'] })]), false, 'the holder itself is in two rings, or has two names for one');
   t.equal(ends([otherPod({ hostNetwork: true })]), false, 'a shared address');
   t.equal(ends([otherPod({ rings: [] })]), false, 'a pod of an unknown ring');
@@ -67,6 +74,15 @@ t.test('an allowance expires, or gives way to the sources', async (t) => {
   t.equal(ends([], { basis: 'grace' }, later), false, 'admit.grace may be longer');
   t.equal(ends([], { basis: 'unnamed' }), true);
   t.equal(ends([], { basis: 'unnamed' }, { answeredMs: undefined }), false);
+});
+
+t.test('a pod that has left the watch gets a new allowance only if it is known to exist', async (t) => {
+  const claim = { address: ADDRESS, holder: { uid: 'holder' }, asOfMs: GRANTED_MS };
+  const facts = { nowMs: GRANTED_MS, ring: 'blue', arePodsCurrent: false, answeredMs: 1, isListedPod: () => false };
+  const credible = (['watched', 'missing', 'unwatched', 'gone'] as const).filter((state) =>
+    isCredible(claim, { ...facts, pods: { get: () => pod({ state }), at: () => [] } }),
+  );
+  t.strictSame(credible, ['watched', 'unwatched']);
 });
 
 t.test('a pod reference keeps only valid Kubernetes names', async (t) => {

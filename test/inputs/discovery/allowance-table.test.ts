@@ -87,6 +87,9 @@ t.test('a claim waits briefly for the API server, and only if the watch lacks it
   const accepted = table.accepts(claimOf('unknown'), WAIT_MS);
   await clock.pass(WAIT_MS);
   t.equal(await accepted, true);
+  cluster.server.mode = 'down';
+  cluster.delete('new');
+  t.equal(await table.accepts(claimOf('new'), WAIT_MS), false, 'a pod that has left the watch needs a response');
 });
 
 t.test('a new holder replaces the old one, whose deletion then changes nothing', async (t) => {

@@ -16,7 +16,7 @@ t.test('a pod that leaves the watch is requested only on demand, by name, and on
   const { records, server } = cluster;
   cluster.put('a', [ADDRESS]);
   cluster.delete('a');
-  t.strictSame([records.get('uid-a')?.state, records.at(ADDRESS), server.requests], ['unwatched', [], []]);
+  t.strictSame([records.get('uid-a')?.state, records.at(ADDRESS), server.requests], ['missing', [], []]);
   await Promise.all([records.confirm({ uid: 'uid-a' }), records.confirm({ uid: 'uid-a' })]);
   t.equal(records.get('uid-a')?.state, 'gone');
   await cluster.clock.pass(DNS_AGE_MS);
@@ -78,7 +78,7 @@ t.test('records and requests are limited', async (t) => {
     cluster.put(`${i}`, []);
     cluster.delete(`${i}`);
   }
-  t.strictSame([cluster.records.get('uid-0'), cluster.records.get('uid-1')?.state], [undefined, 'unwatched']);
+  t.strictSame([cluster.records.get('uid-0'), cluster.records.get('uid-1')?.state], [undefined, 'missing']);
   cluster.server.mode = 'hanging';
   const requests = Array.from({ length: 2 * CONFIRMATIONS_MAX }, (_, i) => cluster.records.confirm(refOf(`${i}`)));
   await cluster.clock.pass(CONFIRM_TIMEOUT_MS);
