@@ -143,9 +143,13 @@ export function judgeGivenUp(
   circumstances: Circumstances,
 ): Pick<Judgement, 'faults' | 'exceptions'> {
   if (fenced.givenUp.length === 0 || twin.givenUp.length > 0) return { faults: [], exceptions: [] };
-  // The hold does not know a member that starts meanwhile, and fences that are forced two stages apart cut each other off.
+  // After a power cut, the node's members start at new addresses, so they are new to the kernel fallback too.
+  const restartsDuringOutage = happened(circumstances, ['cut-power']) && happened(circumstances, ['lose-gateway']);
+  // The kernel fallback does not know a member that starts while a fence is down, and fences that are forced two stages
+  // apart cut each other off.
   const isNamedLimit =
     circumstances.hasTls ||
+    restartsDuringOutage ||
     (happened(circumstances, GATEWAY_AWAY) && hasNewPods(circumstances)) ||
     circumstances.round.some(
       ({ kind, ring, words }) =>
