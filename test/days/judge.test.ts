@@ -151,7 +151,7 @@ t.test('a member that was given up and came back counts, outside of the named li
     t.equal(outcome(seen, after(round), judgeGivenUp), 'LOST', round);
   for (const round of [
     'lose-gateway 1 killed, roll logs',
-    'lose-gateway 1 killed, cut-power 1',
+    'lose-gateway 1 killed; cut-power 1',
     'lower logs observe pod',
   ])
     t.equal(outcome(seen, after(round), judgeGivenUp), EXCEPTIONS.briefLoss, round);
