@@ -7,9 +7,9 @@ import { randomInt } from 'node:crypto';
 import { type FleetStep, isAfter, lastFleetStep, orderAfter } from '../../control/adoption/manual-step.ts';
 import type { FenceState } from '../../control/fence/state.ts';
 import type { Ring } from '../../control/ring/ring.ts';
-import { isBelow, type Stage } from '../../core/policy/stage.ts';
+import { isBelow, lowestOf, type Stage } from '../../core/policy/stage.ts';
 import type { QueryGateway } from './collect-reports.ts';
-import type { NodeReport } from './messages.ts';
+import type { NodeReport, ReportedFence } from './messages.ts';
 import type { RingStatus } from './status.ts';
 
 /**
@@ -58,10 +58,21 @@ export function reportedStep(report: NodeReport | undefined, ring: string): Flee
   };
 }
 
+/**
+ * Returns the stage that the whole ring has reached, which ends a manual step down to a lower stage. A pod's annotation
+ * raises only that pod. So the result is undefined if only such pods remain, for example while the others are replaced.
+ */
+export function reachedStageOf(
+  fences: readonly Pick<ReportedFence, 'stage' | 'ownStage' | 'isRaised'>[],
+): Stage | undefined {
+  const areOnlyAnnotated = fences.every(({ stage, ownStage, isRaised }) => stage === ownStage && !isRaised);
+  return areOnlyAnnotated ? undefined : lowestOf(fences.map(({ stage }) => stage));
+}
+
 export interface FleetStepFacts {
   readonly before: FleetStepFields | undefined;
   readonly reported: readonly FleetStepFields[];
-  /** The lowest stage among the ring's fences. Undefined unless all nodes have just reported their stages. */
+  /** The result of `reachedStageOf`. Undefined unless all nodes have just reported their stages. */
   readonly lowest: Stage | undefined;
 }
 

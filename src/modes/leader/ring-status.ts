@@ -6,12 +6,19 @@ import { longestWait } from '../../control/adoption/readiness/readiness.ts';
 import { spanText } from '../../control/adoption/readiness/texts.ts';
 import type { Settling } from '../../control/adoption/settling.ts';
 import { stageAbove, wouldSeparateReleases } from '../../control/adoption/stage-guard.ts';
-import { highestOf, isBelow, lowestOf, STAGE_INDEX, type Stage } from '../../core/policy/stage.ts';
+import { highestOf, isBelow, STAGE_INDEX, type Stage } from '../../core/policy/stage.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import { keyOf, rowOf, withFenceNames } from '../../report/findings/finding.ts';
 import { withoutFigures } from '../../report/findings/released.ts';
 import { sentences } from '../../report/findings/words.ts';
-import { isWithdrawn, NO_FLEET_STEP, newCommandSince, ringFleetStep, toFleetStepFields } from './fleet-steps.ts';
+import {
+  isWithdrawn,
+  NO_FLEET_STEP,
+  newCommandSince,
+  reachedStageOf,
+  ringFleetStep,
+  toFleetStepFields,
+} from './fleet-steps.ts';
 import { LISTED_MAX, type ReportedRing } from './messages.ts';
 import { decideAllowlistStatus } from './outside-members.ts';
 import type { NodeFacts, RingFacts } from './ring-facts.ts';
@@ -178,7 +185,7 @@ function manualStepOf({ nodes, before }: RingFacts): FleetStep | undefined {
   const isOpening = ({ report, waiting }: NodeFacts) =>
     waiting.length > 0 && !report?.fences.some(({ starting }) => !starting);
   const isComplete = nodes.every((node) => node.isFresh && !isOpening(node));
-  const lowest = isComplete ? lowestOf(started.map(({ stage }) => stage)) : undefined;
+  const lowest = isComplete ? reachedStageOf(started) : undefined;
   return ringFleetStep({ before, reported: nodes, lowest });
 }
 

@@ -3,6 +3,7 @@
 import { recordSafeCheck, type Settling } from '../../control/adoption/settling.ts';
 import { stageAbove, stageBelow } from '../../control/adoption/stage-guard.ts';
 import { highestOf, isBelow, lowestOf, STAGES, type Stage } from '../../core/policy/stage.ts';
+import { reachedStageOf } from './fleet-steps.ts';
 import type { ReportedFence } from './messages.ts';
 import type { RingStatus } from './status.ts';
 import { type TargetStage, type TargetStageFacts, targetStageOf } from './target-stage.ts';
@@ -79,7 +80,7 @@ export function decideStep(facts: StepFacts): StepDecision {
   const fences = started.length > 0 ? started : facts.fences;
   const stages = STAGES.filter((stage) => fences.some((fence) => fence.stage === stage));
   const [lowest] = stages;
-  const heldAt = heldStageOf(fences, lowest, previousHeldStage(facts), isComplete);
+  const heldAt = heldStageOf(fences, previousHeldStage(facts), isComplete);
   const target = capTarget(targetStageOf({ ...facts, fences, heldAt }), facts.stepBackTo);
   const movable = movableAmong(fences);
   const lowestMovableStage = lowestOf(movable.map(({ stage }) => stage));
@@ -229,12 +230,8 @@ function previousHeldStage({ newCommand, before }: StepFacts): Stage | undefined
  * Returns the value of `status.heldAt`: the stage to which a user has manually lowered the ring. This limit outlasts
  * the pods that were lowered. It ends when the user cancels it, or when all fences are at a higher stage.
  */
-function heldStageOf(
-  fences: readonly StepFence[],
-  lowest: Stage | undefined,
-  before: Stage | undefined,
-  isComplete: boolean,
-): Stage | undefined {
+function heldStageOf(fences: readonly StepFence[], before: Stage | undefined, isComplete: boolean): Stage | undefined {
+  const lowest = reachedStageOf(fences);
   const lowered = lowestOf(fences.filter(({ isHeld }) => isHeld).map(({ stage }) => stage));
   const isWithdrawn = isComplete && before !== undefined && lowest !== undefined && isBelow(before, lowest);
   return lowered ?? (isWithdrawn ? undefined : before);
