@@ -69,6 +69,8 @@ export interface StartFacts extends FenceStart {
   readonly stateFile: Pick<StateFile, 'stageOf' | 'manualStepOf' | 'ringOf'> | undefined;
   /** The stage that the ring's GossipRing has reached. */
   readonly reached?: Stage | undefined;
+  /** The stage to which a `--fleet` command has lowered the ring, if that command is still in effect. */
+  readonly loweredTo?: Stage | undefined;
   /**
    * The stages reported by the fences of the first peers that the app gossips with. Undefined until the new fence has
    * queried them.
@@ -130,7 +132,7 @@ export function firstStage(config: FenceConfig, facts: StartFacts): FirstStage {
     if (resumed === stored) return startAt(resumed.stage, resumed.origin);
     return { ...startAt(lowestOf([resumed.stage, pod?.annotatedStage]) as Stage, resumed.origin), isInherited: true };
   }
-  const peerStage = stageCompatibleWith(peerStages ?? []);
+  const peerStage = stageCompatibleWith(peerStages ?? [], facts.loweredTo);
   if (peerStage !== undefined) return startAt(peerStage, 'peers');
   // The fence buffers the app's gossip while it queries the peers. If that buffering is turned off, the fence has no
   // time to query them.
@@ -166,10 +168,14 @@ function storedState({ name, label }: FenceConfig, { stateFile, pod }: StartFact
 /**
  * Chooses a stage that is compatible with the peers' stages. The fences of a ring must not be more than one stage
  * apart. The result is therefore the peers' lowest stage, raised if necessary to one stage below their highest.
+ *
+ * `loweredTo` counts as one more peer, because all the real ones may be pods that an annotation has raised. If the new
+ * fence adopted their stage, the leader would conclude that the whole ring had been raised, and end the manual step.
  */
-function stageCompatibleWith(stages: readonly Stage[]): Stage | undefined {
+function stageCompatibleWith(stages: readonly Stage[], loweredTo: Stage | undefined): Stage | undefined {
   const highest = highestOf(stages);
-  return highestOf([lowestOf(stages), highest && stageBelow(highest)]);
+  if (highest === undefined) return undefined;
+  return highestOf([lowestOf([...stages, loweredTo]), stageBelow(highest)]);
 }
 
 export function areFarApart(stages: readonly Stage[]): boolean {

@@ -94,7 +94,13 @@ export function firstStageOf(
   peerStages?: readonly Stage[],
 ): FirstStage {
   const start = env.starts?.get(config.cluster);
-  return firstStage(config, { ...start, stateFile: env.stateFile, reached: ring.leader.lastKnownStage(), peerStages });
+  return firstStage(config, {
+    ...start,
+    stateFile: env.stateFile,
+    reached: ring.leader.lastKnownStage(),
+    loweredTo: ring.loweredStage(),
+    peerStages,
+  });
 }
 
 /** Creates the rollout logic of one fence. `before` is the ring data from the state file. */

@@ -40,6 +40,8 @@ export interface FenceRing {
    * this process knows of.
    */
   lastOrder(): StepOrder;
+  /** The stage to which a `--fleet` command has lowered the ring, unless a later command has raised it again. */
+  loweredStage(): Stage | undefined;
 }
 
 /** Receives a fence's events, usually to log them. Each text is one escaped line. */

@@ -8,12 +8,13 @@
 
 import type { Clock } from '../../base/process/clock.ts';
 import { addCounters, COUNTER_BYTES, readCounters } from '../../core/policy/counters.ts';
-import { STAGE_INDEX } from '../../core/policy/stage.ts';
+import { STAGE_INDEX, type Stage } from '../../core/policy/stage.ts';
 import { type FenceConfig, ringIdOf } from '../../inputs/config/resolve.ts';
 import type { Discovery } from '../../inputs/discovery/discovery.ts';
 import {
   type FleetStep,
   highestOrder,
+  isAfter,
   isSuperseded,
   lastFleetStep,
   type ManualStep,
@@ -138,6 +139,16 @@ export class Ring implements FenceRing {
    */
   lastFleetStep(): FleetStep | undefined {
     return lastFleetStep([this.recordedFleetStep(), this.leader.fleetStep()]);
+  }
+
+  loweredStage(): Stage | undefined {
+    const step = this.lastFleetStep();
+    return step?.kind === 'down' && !this.wasRaisedLocallyAfter(step) ? step.stage : undefined;
+  }
+
+  /** Whether a user has raised the stage in this process alone, after the `--fleet` command `step`. */
+  wasRaisedLocallyAfter(step: FleetStep): boolean {
+    return this.manualSteps().some((one) => !one.isFleet && one.kind === 'up' && isAfter(one, step));
   }
 
   lastOrder(): StepOrder {

@@ -4,7 +4,7 @@
  * leader queries the gateways of other members directly.
  */
 import { randomInt } from 'node:crypto';
-import { type FleetStep, isAfter, lastFleetStep, orderAfter } from '../../control/adoption/manual-step.ts';
+import { type FleetStep, lastFleetStep, orderAfter } from '../../control/adoption/manual-step.ts';
 import type { FenceState } from '../../control/fence/state.ts';
 import type { Ring } from '../../control/ring/ring.ts';
 import { isBelow, lowestOf, type Stage } from '../../core/policy/stage.ts';
@@ -142,7 +142,7 @@ export function applyFleetStep(
   if (step === undefined) return;
   // After the `--fleet` command, a user may have raised the stage manually at this gateway. The manual change overrides
   // the `--fleet` command, even for pods that start on this node later.
-  const isWithdrawnHere = ring.manualSteps().some((one) => !one.isFleet && one.kind === 'up' && isAfter(one, step));
+  const isWithdrawnHere = ring.wasRaisedLocallyAfter(step);
   for (const machine of machines) {
     if (machine.manualStep() !== undefined || !isWithdrawnHere) void machine.applyFleetStep(step);
   }

@@ -63,6 +63,14 @@ t.test('the sources in the order of their rank', async (t) => {
   t.equal(sourceOf(ofRing, { adoption: { ...adoption, strangerWaitMs: 0 } }), 'accept from default', 'no time to ask');
 });
 
+t.test('a new fence keeps a manual step down, but stays within one stage of its peers', async (t) => {
+  t.equal(sourceOf({ loweredTo: 'accept', peerStages: ['label'] }), 'accept from peers');
+  t.equal(sourceOf({ loweredTo: 'accept', peerStages: ['label', 'enforce'] }), 'label from peers');
+  t.equal(sourceOf({ loweredTo: 'observe', peerStages: ['enforce'] }), 'label from peers');
+  t.equal(sourceOf({ loweredTo: 'label', peerStages: ['observe'] }), 'observe from peers', 'it never raises the stage');
+  t.equal(sourceOf({ loweredTo: 'label', peerStages: [] }), 'observe from default');
+});
+
 t.test('only a new ring starts at the stage that is configured for it', async (t) => {
   const config = { birthStage: 'enforce' } as const;
   t.equal(start({ pod: podWith({ isRingNew: true }) }, config).stage, 'enforce');
