@@ -121,11 +121,18 @@ export class Ring implements FenceRing {
    */
   manualSteps(): readonly ManualStep[] {
     const steps = this.#fences.map(({ adoption }) => adoption.machine.manualStep());
-    const former =
-      this.#removedFenceStep && this.#clock.now() < this.#removedFenceStep.untilMs
-        ? this.#removedFenceStep.step
-        : undefined;
-    return [...steps, former].filter((step) => step !== undefined);
+    return [...steps, this.#stepOfRemovedFence()].filter((step) => step !== undefined);
+  }
+
+  #stepOfRemovedFence(): ManualStep | undefined {
+    if (this.#removedFenceStep === undefined) return undefined;
+    const { step, untilMs } = this.#removedFenceStep;
+    // A running fence replaces its record when it learns of a later `--fleet` command, but a removed one cannot. If the
+    // gateway still reported the old command, the leader would conclude that it had missed the later one, and would
+    // ignore that a user has lowered its fences again since.
+    const last = this.leader.fleetStep();
+    const isReplaced = step.isFleet && step.kind === 'down' && last !== undefined && isAfter(last, step);
+    return this.#clock.now() < untilMs && !isReplaced ? step : undefined;
   }
 
   /** Returns the last `--fleet` command among `manualSteps`. */

@@ -1,5 +1,6 @@
 import t from 'tap';
 import type { FleetStep } from '../../../src/control/adoption/manual-step.ts';
+import { NO_LEADER, type RingLeader } from '../../../src/control/fence/leader.ts';
 import type { FenceState } from '../../../src/control/fence/state.ts';
 import { UNREPORTED_STEP_KEPT_MS } from '../../../src/control/ring/ring.ts';
 import { Rings } from '../../../src/control/ring/rings.ts';
@@ -7,6 +8,7 @@ import type { Stage } from '../../../src/core/policy/stage.ts';
 import {
   applyFleetStep,
   type FleetStepFields,
+  isWithdrawn,
   latestFleetStepOf,
   newCommandSince,
   queryPeersForFleetStep,
@@ -24,10 +26,10 @@ const DOWN: FleetStep = { kind: 'down', stage: 'observe', sequence: 1, atMs: 10 
 const UP: FleetStep = { kind: 'up', stage: 'accept', sequence: 2, atMs: 20 };
 
 /** A gateway with one fence of the ring `tempo`. */
-function gatewayAt(first: Stage) {
+function gatewayAt(first: Stage, leader: RingLeader = NO_LEADER) {
   const clock = createFakeClock();
   const config = configOf({ cluster: 'tempo' });
-  const ring = new Rings({ clock }).of(config);
+  const ring = new Rings({ clock, leaderOf: () => leader }).of(config);
   const startPod = (stage: Stage) => {
     const { machine } = machineAt(stage, { lastOrder: () => ring.lastOrder() });
     const adoption = { machine, admission: { expected: () => ['10.0.0.1', '10.0.0.2'] } };
@@ -103,6 +105,19 @@ t.test('a step down that the leader has not seen outlives its fences for a while
   t.strictSame(gateway.ring.recordedFleetStep(), DOWN);
   await gateway.clock.pass(UNREPORTED_STEP_KEPT_MS);
   t.equal(gateway.ring.recordedFleetStep(), undefined);
+});
+
+t.test('a gateway stops reporting the step down of a removed fence after a later command', async (t) => {
+  let published: FleetStep | undefined;
+  const gateway = gatewayAt('enforce', { ...NO_LEADER, fleetStep: () => published });
+  await gateway.take(DOWN);
+  for (const fence of gateway.ring.fences) gateway.ring.remove(fence);
+  t.strictSame(gateway.ring.recordedFleetStep(), DOWN);
+  published = UP;
+  gateway.startPod('accept');
+  await gateway.ring.requestStage(wish('observe', { force: true }));
+  t.strictSame(gateway.stages(), ['observe held']);
+  t.notOk(isWithdrawn(reportedStep(gateway.report(), 'tempo'), UP), 'so the leader respects the local step down');
 });
 
 t.test('of the steps of earlier releases the newest counts', async (t) => {
