@@ -23,10 +23,12 @@ interface Run {
   /**
    * When the member first and last sent data over TCP since the app began to retry its pings, or 0 if never. The app
    * also retries pings if a member is completely unreachable. So the retries prove that UDP is blocked only if TCP is
-   * known to work.
+   * known to work, and `firstStreamMs` restarts when TCP recovers from an outage.
    */
   firstStreamMs: number;
   streamMs: number;
+  /** The pings that were retried since the member last sent data over TCP. */
+  unanswered: number;
 }
 
 export class LostDatagrams {
@@ -60,8 +62,8 @@ export class LostDatagrams {
     if (kind !== 'stream' || transport !== 'native') return;
     const extended = (run: Run | undefined): Run =>
       run === undefined || atMs - run.lastMs > LOST_PING_KEPT_MS
-        ? { count: 1, lastMs: atMs, firstStreamMs: 0, streamMs: 0 }
-        : { ...run, count: run.count + 1, lastMs: atMs };
+        ? { count: 1, lastMs: atMs, firstStreamMs: 0, streamMs: 0, unanswered: 1 }
+        : { ...run, count: run.count + 1, lastMs: atMs, unanswered: run.unanswered + 1 };
     this.#runs.put(address, { ...extended(this.#runs.get(address)), address }, false);
     this.#ofAll = extended(this.#ofAll);
   }
@@ -80,6 +82,8 @@ export class LostDatagrams {
 }
 
 function recordStream(run: Run, atMs: number): void {
-  run.firstStreamMs ||= atMs;
+  // If this many pings got no response over TCP either, the member was unreachable. That time says nothing about UDP.
+  if (run.firstStreamMs === 0 || run.unanswered > LOST_PINGS.count) run.firstStreamMs = atMs;
+  run.unanswered = 0;
   run.streamMs = atMs;
 }

@@ -46,6 +46,16 @@ t.test('a member that answers only over TCP is named, until a datagram of it com
   t.strictSame(lost(), []);
 });
 
+t.test('an outage of both protocols does not count as time in which only TCP worked', async (t) => {
+  const { repeatPing, lost } = ring();
+  repeatPing('10.0.0.1');
+  for (let i = 0; i < 4; i++) repeatPing('10.0.0.1', {}, false);
+  repeatPing('10.0.0.1');
+  t.strictSame(lost(), [], 'TCP has only just recovered');
+  for (let i = 0; i < 2; i++) repeatPing('10.0.0.1');
+  t.strictSame(lost(), ['10.0.0.1'], 'UDP has not recovered');
+});
+
 t.test('where no datagram comes at all, one repeated ping for each member is enough', async (t) => {
   const { repeatPing, lost } = ring();
   for (const host of [1, 2, 3, 4]) repeatPing(`10.0.0.${host}`, {}, host !== 2);
