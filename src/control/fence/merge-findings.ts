@@ -2,8 +2,7 @@
  * The merge alarms and warnings that users see. The fence derives them from the gossip that it inspects, and this
  * module removes the known false positives.
  */
-import { endpointKey, hostOf } from '../../core/gossip/gossip.ts';
-import { isAliveOrSuspect, type Member } from '../../core/gossip/members.ts';
+import { hostOf } from '../../core/gossip/gossip.ts';
 import type { MergeAlarm } from '../../core/gossip/merge/alarms.ts';
 import type { MergeWarning } from '../../core/gossip/merge/warnings.ts';
 import { isHostLocal } from '../../core/gossip/wrong-addresses.ts';
@@ -28,17 +27,18 @@ export function mergeWarningsOf(fence: FenceState, nowMs: number): readonly Merg
   const wrongInstances = addresses.wrongInstances(gossip.instances(nowMs).instances, gossip.members(nowMs));
   const wrongIds = new Set(Array.from(wrongInstances, ({ key, id }) => JSON.stringify([key, id])));
   const confirmed = new Set(addresses.behindNat.flatMap(({ name, isConfirmed }) => (isConfirmed ? name : [])));
-  const isReplaced = replacedAmong(gossip.members(nowMs));
   const isExplained = ({ kind, key, name, address, broughtBy, fromOtherRing }: MergeWarning): boolean => {
     const ip = hostOf(address) ?? '';
     if (addresses.isApp(name, ip)) return true;
     // If a name matches none of the patterns in the `admit.names` setting, keep the warning whatever the address is.
     if (outsideName(name)) return false;
+    // A deleted pod's address leaves the allowlist at once, but gossip lists its member and instances until the ring
+    // notices that they are gone. A new owner of the address has a grace period of its own, which starts later.
+    const isFromOtherRing = broughtBy !== undefined || fromOtherRing === true;
+    if (!isFromOtherRing && fence.adoption.admission.wasRecentlyListed(ip)) return true;
     const isUnusable = isHostLocal(ip) || fence.adoption.own.has(ip) || ip === gossip.appAddress();
     if (kind === 'member') {
-      const member = gossip.member(name);
-      if (member?.mayHaveLeft) return true;
-      if (member !== undefined && isReplaced(member)) return true;
+      if (gossip.member(name)?.mayHaveLeft) return true;
       // A node may masquerade a foreign member's traffic, so an allowed source address does not prove that a member is
       // ours. If the member first appeared in another ring's member table (`broughtBy`), require more evidence. Either
       // the member's fence confirms its identity, or the member advertises an address that cannot lead to it, such as a
@@ -49,22 +49,7 @@ export function mergeWarningsOf(fence: FenceState, nowMs: number): readonly Merg
     // If a hash ring instance has the ID of one of our verified members, it belongs to that member, even if its address
     // is unexpected. The member overwrites its instance with every heartbeat. If the unexpected address came from
     // another ring, a heartbeat would have corrected it before the warning's grace period ended.
-    return fromOtherRing !== true && addresses.isVerifiedMemberId(name);
+    return !isFromOtherRing && addresses.isVerifiedMemberId(name);
   };
   return gossip.warnings(nowMs, { skips: isExplained });
-}
-
-/**
- * Returns a test for a member of ours whose address and port now belong to a newer member. Gossip lists both until the
- * old one is declared dead. If the address is not on the allowlist, only the newer member can be foreign, and it gets a
- * warning of its own.
- */
-function replacedAmong(members: readonly Member[]): (member: Member) => boolean {
-  const newestMs = new Map<string, number>();
-  for (const { address, port, addressSinceMs } of members.filter(isAliveOrSuspect)) {
-    const key = endpointKey(address, port);
-    newestMs.set(key, Math.max(newestMs.get(key) ?? 0, addressSinceMs));
-  }
-  return ({ admitted, broughtBy, address, port, addressSinceMs }: Member): boolean =>
-    admitted && broughtBy === undefined && addressSinceMs < (newestMs.get(endpointKey(address, port)) ?? 0);
 }

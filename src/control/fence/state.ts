@@ -85,7 +85,7 @@ export interface FenceState {
   readonly tls: Pick<FenceTls, 'notAfterMs' | 'problem'>;
   readonly adoption: {
     readonly machine: StageMachine;
-    readonly admission: Pick<FenceAdmission, 'sources' | 'expected' | 'namedBy'>;
+    readonly admission: Pick<FenceAdmission, 'sources' | 'expected' | 'namedBy' | 'wasRecentlyListed'>;
     readonly evidence: AdoptionEvidence;
     /**
      * The addresses that DNS or the API server lists, but that have no alive member. Empty while the fence does not

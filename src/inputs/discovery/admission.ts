@@ -110,6 +110,8 @@ export class FenceAdmission {
   #gossip: AddressRules = NO_ADDRESS_RULES;
   #facts: AddressFacts = { changed: [], shared: [] };
   #listed: ReadonlySet<string> = new Set();
+  /** When each address stopped being listed. An entry is needed only for `admit.grace`. */
+  readonly #delistedMs = new Map<string, number>();
   #rules = NO_ADMISSION_RULES;
   #identity: IdentityRules | undefined;
   #answeredMs: number | undefined;
@@ -253,6 +255,15 @@ export class FenceAdmission {
   }
 
   /**
+   * Whether the sources stopped listing `address` within the last `admit.grace`. The address need not be allowed any
+   * more, because a pod's deletion ends its grace period early.
+   */
+  wasRecentlyListed(address: string): boolean {
+    const delistedMs = this.#delistedMs.get(address);
+    return delistedMs !== undefined && this.#options.clock.now() - delistedMs < this.#config.graceMs;
+  }
+
+  /**
    * Whether the allowlist consists only of the ring's pods, with neither CIDRs nor DNS names, and the pod list is up to
    * date.
    */
@@ -340,7 +351,7 @@ export class FenceAdmission {
       this.#cancelPodsGap = undefined;
       this.#applyPodChanges();
     });
-    this.#listed = new Set(this.#resolver.listed());
+    this.#setListed(new Set(this.#resolver.listed()));
     if (this.answered()) this.#answeredMs ??= this.#options.clock.now();
     this.allowances.setGrace(this.#resolver.addresses().filter((address) => !this.#listed.has(address)));
     this.allowances.review();
@@ -351,6 +362,15 @@ export class FenceAdmission {
     for (const address of newlyListed) this.#options.absolve(address);
     // One source may respond long before another, and a frame should not wait for the remaining sources.
     for (const check of this.#waiting) check();
+  }
+
+  #setListed(listed: ReadonlySet<string>): void {
+    const nowMs = this.#options.clock.now();
+    for (const address of this.#delistedMs.keys()) {
+      if (listed.has(address) || !this.wasRecentlyListed(address)) this.#delistedMs.delete(address);
+    }
+    for (const address of this.#listed) if (!listed.has(address)) this.#delistedMs.set(address, nowMs);
+    this.#listed = listed;
   }
 
   /**

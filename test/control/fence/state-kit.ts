@@ -124,7 +124,7 @@ export function fenceState(change: StateChange = {}): { readonly fence: FenceSta
         request: unknown,
         changes: () => [],
       },
-      admission: { expected: () => [], namedBy: () => undefined, sources: () => [] },
+      admission: { expected: () => [], namedBy: () => undefined, sources: () => [], wasRecentlyListed: () => false },
       missing: () => [],
       unreachable: () => [],
       lastCutOffMs: () => 0,

@@ -128,6 +128,19 @@ t.test('who left DNS stays admitted for the grace of the configuration', async (
   t.strictSame(admits(), [true, false]);
 });
 
+t.test('an address counts as recently listed for the grace period after its removal', async (t) => {
+  const it = stand();
+  it.dns.set('ring.test', ['10.0.0.1', '10.0.0.2']);
+  start(it);
+  await it.clock.pass(0);
+  it.dns.set('ring.test', ['10.0.0.1']);
+  await it.clock.pass(REFRESH_MS + CONFIG.graceMs - 1);
+  const recent = () => ['10.0.0.2', '10.0.0.3'].filter((address) => it.admission.wasRecentlyListed(address));
+  t.strictSame(recent(), ['10.0.0.2']);
+  await it.clock.pass(1);
+  t.strictSame(recent(), []);
+});
+
 t.test('who is admitted for the grace alone, or until DNS answers after a reload, is told apart', async (t) => {
   const it = stand();
   it.dns.set('ring.test', ['10.0.0.1', '10.0.0.2']);
