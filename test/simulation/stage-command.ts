@@ -14,8 +14,8 @@ export interface StageCommand {
 }
 
 const STEP_IN_OUTPUT = new RegExp(`(${STAGES.join('|')}) -> (?:${STAGES.join('|')})`, 'g');
-/** A request that timed out may still be carried out. */
-const TIMEOUT_IN_OUTPUT = /no response within/;
+/** A request that timed out, or whose connection broke, may have been carried out. */
+const NO_RESPONSE_IN_OUTPUT = /no response within|closed before the response/;
 
 export async function runStageCommand(round: RoundState, ring: SimulatedRing, command: StageCommand): Promise<void> {
   const { world } = round.cluster;
@@ -42,7 +42,7 @@ export async function runStageCommand(round: RoundState, ring: SimulatedRing, co
   if (direction !== undefined && directions.size === 1 && !mayRenew && reachesAll && !running.overlaps) {
     ring.model.recordFleetStep({ direction, stage });
   } else {
-    const isUnclear = TIMEOUT_IN_OUTPUT.test(output) || output.includes('already at');
+    const isUnclear = NO_RESPONSE_IN_OUTPUT.test(output) || output.includes('already at');
     for (const possible of isUnclear ? (['up', 'down'] as const) : directions)
       ring.model.recordPossibleStep({ direction: possible, stage });
   }
