@@ -154,7 +154,10 @@ export async function guardPod(kernel: PodKernel, configs: readonly FenceConfig[
     const { limit } = result;
     if (limit !== undefined) warnOnce(env.log, `in some pods ${oneLine(limit)}`);
   };
+  // Neither of the next two functions replaces the nftables rules while a second gateway also fences this pod. That
+  // gateway may be an older release that is taking over in a rollback, and it needs its own rules.
   const changeRingPorts = async () => {
+    if (await hasSecondGateway(fences)) return;
     try {
       await install();
     } catch (error) {
@@ -164,8 +167,6 @@ export async function guardPod(kernel: PodKernel, configs: readonly FenceConfig[
     for (const fence of fences) logRingPorts(fence);
   };
   const restoreKernelFallback = async () => {
-    // Do not replace the nftables rules while a second gateway also fences this pod. That gateway may be an older
-    // release that is taking over in a rollback, and it needs its own rules.
     if (await hasSecondGateway(fences)) return;
     reinstallAtMs = env.clock.now() + reinstallBackoff.next();
     await install();
