@@ -15,10 +15,17 @@ export const LOST_PINGS = { count: 4, spanMs: 20_000 } as const;
  * app pings each member about this often.
  */
 export const LOST_PING_KEPT_MS = 120_000;
+/**
+ * The next datagram normally ends a run. But while the member's fence is down, its datagrams bypass our fence. So a run
+ * also stops counting once the retries have paused for `intervals` times their average interval, and at least `minMs`.
+ * memberlist pings each member once per shuffled round, so two pings are less than two average intervals apart.
+ */
+const RETRIES_ENDED = { intervals: 3, minMs: 20_000 } as const;
 
 /** The pings that were retried over TCP since the last datagram arrived. */
 interface Run {
   count: number;
+  firstMs: number;
   lastMs: number;
   /**
    * When the member first and last sent data over TCP since the app began to retry its pings, or 0 if never. The app
@@ -62,7 +69,7 @@ export class LostDatagrams {
     if (kind !== 'stream' || transport !== 'native') return;
     const extended = (run: Run | undefined): Run =>
       run === undefined || atMs - run.lastMs > LOST_PING_KEPT_MS
-        ? { count: 1, lastMs: atMs, firstStreamMs: 0, streamMs: 0, unanswered: 1 }
+        ? { count: 1, firstMs: atMs, lastMs: atMs, firstStreamMs: 0, streamMs: 0, unanswered: 1 }
         : { ...run, count: run.count + 1, lastMs: atMs, unanswered: run.unanswered + 1 };
     this.#runs.put(address, { ...extended(this.#runs.get(address)), address }, false);
     this.#ofAll = extended(this.#ofAll);
@@ -73,12 +80,17 @@ export class LostDatagrams {
     this.#runs.prune(({ lastMs }) => nowMs - lastMs > LOST_PING_KEPT_MS);
     const isAnsweredLate = ({ firstStreamMs, streamMs }: Run) => streamMs - firstStreamMs >= LOST_PINGS.spanMs;
     const isLasting = (run: Run | undefined) =>
-      run !== undefined && run.count >= LOST_PINGS.count && isAnsweredLate(run);
+      run !== undefined && run.count >= LOST_PINGS.count && isAnsweredLate(run) && !haveRetriesEnded(run, nowMs);
     const areAllLost = isLasting(this.#ofAll);
     return this.#runs
       .values()
       .flatMap((run) => (isLasting(run) || (areAllLost && run.streamMs > 0) ? run.address : []));
   }
+}
+
+function haveRetriesEnded({ count, firstMs, lastMs }: Run, nowMs: number): boolean {
+  const intervalMs = (lastMs - firstMs) / (count - 1);
+  return nowMs - lastMs > Math.max(RETRIES_ENDED.minMs, RETRIES_ENDED.intervals * intervalMs);
 }
 
 function recordStream(run: Run, atMs: number): void {

@@ -46,6 +46,16 @@ t.test('a member that answers only over TCP is named, until a datagram of it com
   t.strictSame(lost(), []);
 });
 
+t.test(
+  'a member is no longer named once the app has stopped retrying its pings, even without a datagram',
+  async (t) => {
+    const { repeatPing, lost } = ring();
+    for (let i = 0; i < 4; i++) repeatPing('10.0.0.1');
+    t.strictSame(lost(20_000), ['10.0.0.1'], 'three intervals after the last retry');
+    t.strictSame(lost(20_001), []);
+  },
+);
+
 t.test('an outage of both protocols does not count as time in which only TCP worked', async (t) => {
   const { repeatPing, lost } = ring();
   repeatPing('10.0.0.1');
