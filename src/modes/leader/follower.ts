@@ -352,7 +352,13 @@ function reportOf(
     ring.fences.map((fence) => {
       const { config, app, inspection, adoption } = fence;
       const appLabel = app.learned && hexOf(app.learned.label);
-      const stageFacts = { ownStage: config.ownStage, isRaised: adoption.machine.isManuallyRaised() };
+      const { machine } = adoption;
+      const isHeldLocally = machine.isManuallyLowered() && machine.manualStep()?.isFleet === false;
+      const stageFacts = {
+        ownStage: config.ownStage,
+        isRaised: machine.isManuallyRaised(),
+        ...(isHeldLocally && { isHeldLocally }),
+      };
       return [
         config.name,
         {

@@ -105,6 +105,8 @@ const reportedFence = rosterFence.extend({
   isRaised: z.boolean().optional(),
   /** Whether a manual stage change lowered the fence or turned off its filtering. */
   isHeld: z.boolean(),
+  /** Set if that change was made without `--fleet`. A missed `--fleet` command does not cancel it. */
+  isHeldLocally: z.boolean().optional(),
   floor: stage,
   /** Whether it is safe for the fence to advance to its next stage. */
   isSafe: z.boolean(),

@@ -192,12 +192,13 @@ function manualStepOf({ nodes, before }: RingFacts): FleetStep | undefined {
 /**
  * Returns the node's fences. `isHeld` marks a fence whose stage a user has lowered manually. A later `--fleet` command
  * may have cancelled that manual change without the node knowing yet. In that case this function clears `isHeld`. The
- * node's gateway will do the same once it learns of the later command.
+ * node's gateway will do the same once it learns of the later command. It will not do so for a fence that was lowered
+ * without `--fleet` (`afterFleetStep`).
  */
 function reportedFencesOf(node: NodeFacts, manualStep: FleetStep | undefined): ReportedRing['fences'] {
   const fences = node.report?.fences ?? [];
   const isStepWithdrawn = node.manualStep !== undefined && isWithdrawn(node, manualStep);
-  return isStepWithdrawn ? fences.map((fence) => ({ ...fence, isHeld: false })) : fences;
+  return isStepWithdrawn ? fences.map((fence) => ({ ...fence, isHeld: fence.isHeldLocally === true })) : fences;
 }
 
 function unresponsiveStageOf({ nodes, podStages, spec }: RingFacts, fences: ReportedRing['fences']): Stage | undefined {

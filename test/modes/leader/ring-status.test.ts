@@ -289,6 +289,13 @@ t.test('a step up withdraws it, also against a node that still reports it', asyn
   );
 });
 
+t.test('a step up that a node has missed does not withdraw a step down that was made without --fleet', async (t) => {
+  const fences = [reportedFence('a', { isHeld: true }), reportedFence('b', { isHeld: true, isHeldLocally: true })];
+  const late = { ...node('n2', { fences }), ...toFleetStepFields(DOWN) };
+  const before = statusOf([lowered('n1'), late], AUTO);
+  matches(t, statusOf([raised('n1'), late], { ...AUTO, before }), { manualStep: UP, heldAt: 'observe' });
+});
+
 t.test('a gateway of an earlier release cannot withdraw a step down, so its fences still hold the ring', async (t) => {
   const released = { ...lowered('n2'), manualStep: undefined };
   const before = statusOf([lowered('n1'), released], AUTO);
