@@ -174,10 +174,13 @@ class RoundPlayer {
 
   /** Runs the stage command that the ring's status recommends, unless that was done before. */
   async #followRemedy(ring: SimulatedRing, followed: Set<string>): Promise<void> {
-    const words = remedyIn(readyOf(ring.status())?.message ?? '')?.command ?? [];
-    if (words[0] !== 'stage' || followed.has(words.join())) return;
-    followed.add(words.join());
-    const node = this.#cluster.world.gateway('1').process?.isRunning ? '1' : '2';
+    const message = readyOf(ring.status())?.message ?? '';
+    const words = remedyIn(message)?.command ?? [];
+    const namedNode = /in the gateway's pod on nodes? node(\d)/.exec(message)?.[1];
+    const remedy = [...words, namedNode].join();
+    if (words[0] !== 'stage' || followed.has(remedy)) return;
+    followed.add(remedy);
+    const node = namedNode ?? (this.#cluster.world.gateway('1').process?.isRunning ? '1' : '2');
     const command = {
       stage: words[1] as Stage,
       node,

@@ -32,6 +32,9 @@ export interface ListedHashRing {
 /** A pod of the ring, which may not be running yet. */
 export interface RingPod {
   readonly name: string;
+  readonly namespace?: string;
+  readonly node?: string | undefined;
+  readonly addresses?: readonly string[];
   readonly ready?: true;
 }
 

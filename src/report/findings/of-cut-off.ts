@@ -1,11 +1,13 @@
 /** Builds the text of the `cut_off` finding: which members are cut off, why, and how to fix it. */
 import { groups } from '../../base/process/group-by.ts';
 import { REMEDIES } from '../../control/adoption/readiness/rejected-traffic.ts';
+import type { CutOff } from '../../control/identity/cut-off.ts';
 import type { Cause } from '../../control/identity/cut-off-cause.ts';
 import { REASON_SENTENCES, type RejectReason } from '../../core/policy/reason.ts';
 import type { Stage } from '../../core/policy/stage.ts';
-import { shellWord } from '../../core/protocol/codec/text.ts';
+import { escapeText, shellWord } from '../../core/protocol/codec/text.ts';
 import { type RingReading, whoAt } from './reading.ts';
+import { nameList } from './words.ts';
 
 /** The causes, in the order in which they should be fixed. */
 const CAUSES: readonly Cause['code'][] = ['stages_apart', 'unfenced', 'refused', 'fence_away', 'join_lost'];
@@ -22,6 +24,7 @@ export function cutOffFacts(reading: RingReading): { ring: string; who: string[]
   const all = reading.fences.flatMap(({ config, cutOffs }) =>
     cutOffs.map((one) => ({
       ...one,
+      fence: config.name,
       who: one.isApp ? appOf(config.name) : whoAt(reading, [one]),
     })),
   );
@@ -31,9 +34,24 @@ export function cutOffFacts(reading: RingReading): { ring: string; who: string[]
     // Two fences of one gateway may report the same member. The member's own fence reports it as its app, and another
     // fence reports it as a peer.
     const apps = alike.filter(({ isApp }) => isApp);
-    const who = [...new Set((apps.length > 0 ? apps : alike).flatMap((one) => one.who))].sort();
-    return { ring: reading.cluster, who, why: explain(alike[0].cause, reading.id) };
+    const members = apps.length > 0 ? apps : alike;
+    const who = [...new Set(members.flatMap((one) => one.who))].sort();
+    return { ring: reading.cluster, who, why: explain(alike[0].cause, reading.id, nodesOf(reading, members)) };
   });
+}
+
+/** Returns the escaped names of the nodes that run the cut-off members. Empty unless a gateway knows all of them. */
+function nodesOf(reading: RingReading, members: readonly (CutOff & { readonly fence: string })[]): readonly string[] {
+  const pods = reading.pods();
+  const nodes = new Set<string>();
+  for (const { isApp, fence, address } of members) {
+    const pod = pods.find(({ namespace, name, addresses }) =>
+      isApp ? `${namespace}/${name}` === fence : addresses?.includes(address),
+    );
+    if (pod?.node === undefined) return [];
+    nodes.add(escapeText(pod.node));
+  }
+  return [...nodes].sort();
 }
 
 /**
@@ -44,14 +62,20 @@ function appOf(fence: string): string {
   return fence.includes('/') ? fence : "this fence's own app";
 }
 
-function explain(cause: Cause, id: string): string {
+function explain(cause: Cause, id: string, nodes: readonly string[] = []): string {
   const ring = `--ring ${shellWord(id)}`;
   const move = (stage: Stage) => `run "ringfence stage ${stage} --fleet --force ${ring}"`;
   switch (cause.code) {
     case 'unfenced':
       return `An app without a working fence cannot send or accept the ring's cluster label. Give every member a fence, or ${move(cause.endsAt)}.`;
-    case 'stages_apart':
-      return `One fence is at ${cause.lower} and others are at ${cause.higher}, so they drop each other's gossip. Run "ringfence stage ${cause.higher} --force ${ring}" on the fence that is at ${cause.lower}.`;
+    case 'stages_apart': {
+      // The member whose fence has the lower stage is the one that counts as cut off.
+      const where =
+        nodes.length === 0
+          ? `on the cut-off member's fence, which is at ${cause.lower}`
+          : `in the gateway's pod on node${nodes.length === 1 ? '' : 's'} ${nameList(nodes)}`;
+      return `One fence is at ${cause.lower} and others are at ${cause.higher}, so they drop each other's gossip. Run "ringfence stage ${cause.higher} --force ${ring}" ${where}.`;
+    }
     case 'fence_away':
       return `${cause.address ? `The fence at ${cause.address}` : 'A fence'} is down, and the kernel fallback (nftables rules) is dropping the member's gossip. Restart the gateway or sidecar that runs the fence.`;
     case 'join_lost':
