@@ -105,6 +105,10 @@ t.test('a new member may be cut off by the hold of the others, until their gatew
   t.equal(outcome(away, after('lose-image 1, roll logs', { isUndone: true })), 'LOST');
   t.equal(outcome(away, after('lose-image 1')), 'LOST', 'the hold must keep the members that it knows');
   t.equal(outcome(told, after('lose-image 1, roll logs')), 'LOST');
+  const opened = after('lose-image 1, roll logs', { wasOpen: true });
+  const awayAndMerged = sight(side('logs', { alive: ['logs-0', 'heir-0'] }), 'CutOff', { conditions });
+  t.equal(outcome(awayAndMerged, opened), EXCEPTIONS.newBesideHold);
+  t.equal(outcome(sight(MERGED, 'CutOff', { conditions }), opened), 'VERDICT', 'nobody is missing');
 });
 
 t.test('from accept on nothing foreign stays', async (t) => {

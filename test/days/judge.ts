@@ -182,8 +182,10 @@ function fittingVerdicts({ fenced, freshFromS }: Sight, circumstances: Circumsta
     hasTls || lacksKey || fenced.tables.length === 1 || (happened(circumstances, ['lose-image']) && !isUndone);
   const { living, remains } = foreignersIn(fenced, freshFromS);
   const dead = deadInstancesIn(fenced, freshFromS).length > 0 ? ['DeadInstance'] : [];
-  if (living.length > 0) return ['Merged', 'Unsure', ...dead];
-  if (gapsIn(fenced, freshFromS).length > 0) return ['CutOff', 'Split', 'Unsure', 'NoMergeSeen', ...dead];
+  const hasGaps = gapsIn(fenced, freshFromS).length > 0;
+  // `cut_off` takes precedence over `merged` (docs/oncall/findings.md).
+  if (living.length > 0) return ['Merged', 'Unsure', ...(hasGaps ? ['CutOff'] : []), ...dead];
+  if (hasGaps) return ['CutOff', 'Split', 'Unsure', 'NoMergeSeen', ...dead];
   if (remains.length > 0 && fenced.tables.some(({ heartbeats }) => heartbeats))
     return ['Merged', 'Unsure', 'NoMergeSeen', ...dead];
   return ['Isolated', 'NoMergeSeen', ...dead, ...(isBlind || remains.length > 0 ? ['Unsure'] : [])];

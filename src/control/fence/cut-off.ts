@@ -168,6 +168,7 @@ function snapshotOf(
         refusal,
         isListed,
         isAdmitted: isAdmitted(address),
+        isSelectedPod: pod !== undefined && pod.whySkipped === undefined,
         guarded: guarded.get(address),
         hasAliveMember: isUnreadable()
           ? !lacksLabel && hasPassed(CUT_OFF_MS.firstExamination)

@@ -65,6 +65,8 @@ export interface AddressFacts {
   readonly stage: Stage;
   readonly isListed: boolean;
   readonly isAdmitted: boolean;
+  /** Whether the address belongs to a pod that the gateways select for this ring. */
+  readonly isSelectedPod: boolean;
   /** Whether our app's member table lists an alive member at the address. */
   readonly hasAliveMember: boolean;
   readonly isAppIsolated: boolean;
@@ -195,10 +197,12 @@ function causeOf(
 /**
  * Whether one of the ring's fences has probably installed nftables rules at the address. Returns true if our fence has
  * seen such a fence there. But a fence that has only just started has not seen any others yet. So at `accept` or
- * higher, the function also returns true for every address that DNS or the API server lists for the ring.
+ * higher, the function also returns true for every address that DNS or the API server lists for the ring. At `observe`,
+ * members often have no fence yet, so only pods that the gateways select count. Such a pod's rules may be from a higher
+ * stage, because a gateway that is down misses a change to `observe`.
  */
-export function shouldHaveFence({ guarded, isListed, stage }: AddressFacts): boolean {
-  return guarded !== undefined || (isListed && stage !== 'observe');
+export function shouldHaveFence({ guarded, isListed, isSelectedPod, stage }: AddressFacts): boolean {
+  return guarded !== undefined || (isListed && (stage !== 'observe' || isSelectedPod));
 }
 
 /** Whether the fence would now allow the frames that it rejected earlier. */

@@ -20,6 +20,7 @@ const POD: AddressFacts = {
     hasLostJoin: false,
   },
   stage: 'enforce',
+  isSelectedPod: false,
   isVetoed: false,
   ...{ refusal: undefined, guarded: undefined, podName: 'ingester-8', areNamedAsPods: true },
 };
@@ -85,6 +86,11 @@ const CASES: Record<string, readonly [Partial<AddressFacts>, ExaminationResult, 
   'at observe a member that hangs need never have had a fence': [
     { isAppIsolated: true, stage: 'observe' },
     { fence: 'none', reply: 'hangs' },
+  ],
+  'unless the gateways select its pod': [
+    { isAppIsolated: true, stage: 'observe', isSelectedPod: true },
+    { fence: 'none', reply: 'hangs' },
+    'fence_away likely app',
   ],
   'a node has lost its power': [
     { guarded: 'a', ...KNOCK },
