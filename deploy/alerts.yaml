@@ -543,7 +543,7 @@ groups:
           severity: info
         annotations:
           summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: Members advertise a NAT or host port address that is not on the allowlist."
-          description: Run `ringfence status` for the details. To reach accept, add the members' advertised addresses and source addresses to admit.cidrs. If a member advertises its node's address, the allowlist cannot distinguish that member from other pods on the node. Ringfence cannot confirm that it is safe to advance beyond accept. For full protection, configure each member to advertise the address that DNS or Kubernetes lists for it.
+          description: Run `ringfence status` for the details. To reach accept, add the members' advertised addresses and source addresses to admit.cidrs.
           runbook_url: docs/oncall/findings.md#ringfencemembersbehindnat
       - alert: RingfenceIsolationUnproven
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"no_identity_rules|still_looking|members_unproven|members_missing|instances_without_member|pods_unreported"})

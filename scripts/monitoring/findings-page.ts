@@ -7,11 +7,11 @@ import { codesOfAlert, FINDING_ALERTS } from './alerts.ts';
 const INTRODUCTION = `<!-- \`npm run docs\` writes this page from src/report/findings/table.ts. -->
 # Findings
 
-A finding is a condition that Ringfence reports about a ring or a process. A **problem** needs action now, a **warning** needs
+Findings explain [signals](health.md#signals), and report other conditions. A **problem** needs action now, a **warning** needs
 investigation, and a **note** is informational. \`ringfence status\` shows the affected members and the cause.
 
-<a name="alerts"></a>Each entry gives the finding's level, then its alert with severity and delay. To see which process raised an alert, query
-\`ringfence_finding\`. [Alerts](alerts.md) covers the alerts that have no finding.
+<a name="alerts"></a>Each entry gives the level, and any alert with its severity and delay. To see which process raised an alert, query
+\`ringfence_finding\`. [Alerts](alerts.md) covers the others.
 
 Scripts should [match codes](../reference/api.md#finding-codes), because messages can change.`;
 
@@ -57,13 +57,13 @@ function linkTo(code: FindingCode): string {
 function alertOf(code: FindingCode): string {
   const { alert } = FINDINGS[code];
   if (alert === undefined) return '';
-  const text = `Alert: \`${alert.name}\` (${alert.severity}, ${alert.for})`;
+  const text = `\`${alert.name}\` (${alert.severity}, ${alert.for})`;
   const [first, ...others] = codesOfAlert(alert.name);
   if (first !== code) return `${text}.`;
   const anchor = FINDING_ALERTS.some(({ name }) => name === alert.name)
     ? `<a name="${alert.name.toLowerCase()}"></a>`
     : '';
-  const also = others.length === 0 ? '' : `. The alert also covers ${others.map(linkTo).join(', ')}`;
+  const also = others.length === 0 ? '' : `, shared with ${others.map(linkTo).join(', ')}`;
   return `${anchor}${text}${also}.`;
 }
 

@@ -71,6 +71,16 @@ export interface FailedDial {
   readonly cause: string;
 }
 
+/** How an established connection failed. `closed` means that the peer closed it without a response. */
+export type ExchangeFailure = 'stalled' | 'reset' | 'closed' | 'rejected';
+export type ExchangeResult = 'completed' | ExchangeFailure;
+
+/** A connection that the app opened to a peer, other than one that only carries a gossip packet. */
+export interface FinishedExchange {
+  readonly peer: Endpoint;
+  readonly result: ExchangeResult;
+}
+
 /**
  * The rules that frames are evaluated against, as plain data that can be sent to other threads. They are replaced as a
  * whole, so that no frame sees a partial update.
@@ -201,6 +211,8 @@ export interface FenceContext {
    * transparent data path reports only a sample, but the counters include all of them.
    */
   onFailedDial?(dial: FailedDial): void;
+  /** Reports how a connection ended, unless its dial failed. The transparent data path limits the rate of reports. */
+  onExchange?(exchange: FinishedExchange): void;
   /**
    * Reports a period in which the fence was down. Only the transparent data path calls this. It does so when the fence
    * recovers, and periodically if the fence is running but keeps lagging.

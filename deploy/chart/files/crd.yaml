@@ -335,6 +335,33 @@ spec:
                       type: string
                     code:
                       type: string
+                signals:
+                  type: array
+                  description: The measurements that decide whether the ring is healthy. The state of each is good, bad, unknown or not_measured.
+                  items:
+                    type: object
+                    required:
+                      - name
+                      - state
+                    properties:
+                      name:
+                        type: string
+                      state:
+                        type: string
+                      text:
+                        type: string
+                      peers:
+                        type: array
+                        items:
+                          type: string
+                      since:
+                        type: string
+                      findings:
+                        type: array
+                        items:
+                          type: string
+                      lastTransitionTime:
+                        type: string
                 allFindings:
                   type: array
                   description: The findings of all nodes with their codes, most severe first. Notes that need no action are omitted.

@@ -40,6 +40,7 @@ import { composeRepairs, type Repairs } from './repairs.ts';
 import { FenceRuleSet, policyOf, type RulesChange } from './rules.ts';
 import { isRingHealthy, ScanThrottle } from './scan-throttle.ts';
 import type { FenceState } from './state.ts';
+import { SymptomWatch } from './symptoms.ts';
 
 /** The maximum length of an error message in the log. */
 const CAUSE_BYTES = 200;
@@ -62,6 +63,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
   readonly inspection: FenceInspection;
   readonly context: FenceContext;
   readonly adoption: FenceAdoption & FenceState['adoption'];
+  readonly symptoms: SymptomWatch;
   readonly rest: ScanThrottle;
   readonly path: Path;
   readonly engineReason: string;
@@ -149,6 +151,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
     this.#neighbours = composeNeighbours(this, adoption);
     this.#syncKernelFallback = createKernelFallbackSync(this, adoption.evidence, before);
     this.#kernelPath = new KernelPath(this, adoption);
+    this.symptoms = new SymptomWatch(this, adoption);
     const { rejoin, withoutKeys, vetoed } = this.#repairs;
     this.adoption = {
       ...adoption,
@@ -327,6 +330,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
           reason: 'label_over_mtu',
         }),
       onFailedDial: (dial) => this.#noteFailedDial(dial),
+      onExchange: (exchange) => this.symptoms.noteExchange(exchange),
       onAbsence: (absence) => env.sink.absence(name, absence),
       onFault: (fault) => env.sink.fault(name, fault),
     };
@@ -381,6 +385,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
     const unlisted = rejection.reason === 'peer_not_admitted' && this.rules.admission.awaitsDns(rejection.peer.address);
     const noted = unlisted ? { ...rejection, unlisted } : rejection;
     this.rejections.note(noted);
+    this.symptoms.noteRejection(noted);
     this.rest.noteChange();
     if (noted.wouldRejectAt === undefined) this.#kernelPath.noteRejection(noted.atMs);
     this.adoption.evidence.noteRejection(noted);
@@ -395,6 +400,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
     const message = `cannot connect to ${formatEndpoint(dial.peer)} for the app: ${escapeText(dial.cause, CAUSE_BYTES)}`;
     this.context.onFault({ code: 'dial_failed', message });
     this.adoption.identity.unreachable.recordFailure(dial);
+    this.symptoms.noteFailedDial(dial);
   }
 
   /**
@@ -404,6 +410,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
   async #tick(): Promise<void> {
     void this.#advertisedPort.tick();
     void this.adoption.identity.unreachable.tick();
+    this.symptoms.tick();
     const { gossip } = this.inspection;
     const unanswered = gossip?.openJoins.takeUnanswered();
     if (unanswered !== undefined) this.appLabel.noteUnansweredJoin(unanswered);
@@ -411,6 +418,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
     this.#kernelPath.reconcile(!isScanning);
     if (!isScanning) return;
     this.#syncKernelFallback();
+    this.symptoms.scan();
     this.app.recheck();
     void this.#cutOffs.tick();
     if (this.config.stripsOtherRings && this.rules.current.policy.stage !== 'observe') void this.#neighbours?.poll();

@@ -6,6 +6,7 @@
  * - Which members belong to another ring?
  */
 
+import type { MemberView } from '../../core/gossip/members.ts';
 import { lacksListing } from '../../core/policy/admission.ts';
 import type { Claim } from '../../core/policy/allowances.ts';
 import { type LabelMode, type Stage, wireLabelMode } from '../../core/policy/stage.ts';
@@ -51,6 +52,8 @@ export interface FenceIdentity {
   findForeignMembers(): Promise<void>;
   readonly missing: MissingMembers;
   readonly unreachable: UnreachableMembers;
+  /** Returns the members other than the app, each with its last sign of life. */
+  otherMembers(): readonly MemberView[];
   /**
    * Returns `own` if the app's frames carry the ring's cluster label when they leave the fence, and `none` if they
    * carry no label.
@@ -161,6 +164,14 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
       return !hasNewOwner;
     },
   });
+  const otherMembers = (): readonly MemberView[] =>
+    gossip?.members(context.now()).flatMap((member) => {
+      // The fence updates `lastHeardMs` by looking at each frame's source address. That does not work if the member
+      // shares its address with another member, or sends from an address that it does not advertise. A ping contains
+      // the sender's name, so also use the time of the member's last ping.
+      const lastHeardMs = Math.max(member.lastHeardMs ?? 0, gossip.pingedMs(member.name));
+      return member.app ? [] : { ...member, lastHeardMs };
+    }) ?? [];
   const unreachable = new UnreachableMembers({
     clock,
     round,
@@ -169,14 +180,7 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
       const shouldHaveFence = pod !== undefined && pod.whySkipped === undefined;
       return shouldHaveFence && adminPort !== 0 && !isStopped && (await probes.queryAdmin(address)).outcome === 'none';
     },
-    members: () =>
-      gossip?.members(context.now()).flatMap((member) => {
-        // The fence updates `lastHeardMs` by looking at each frame's source address. That does not work if the member
-        // shares its address with another member, or sends from an address that it does not advertise. A ping contains
-        // the sender's name, so also use the time of the member's last ping.
-        const lastHeardMs = Math.max(member.lastHeardMs ?? 0, gossip.pingedMs(member.name));
-        return member.app ? [] : { ...member, lastHeardMs };
-      }) ?? [],
+    members: otherMembers,
   });
   const probeOwnership = async (address: string) =>
     !own.has(address) && (await probeIdentity(address, [])) === 'answered';
@@ -193,6 +197,7 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
     findForeignMembers,
     missing,
     unreachable,
+    otherMembers,
     labelMode,
     probeOwnership,
     start: known.start,

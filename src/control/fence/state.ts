@@ -27,6 +27,7 @@ import type { Removable, Step } from '../adoption/readiness/readiness.ts';
 import type { Situation } from '../adoption/readiness/situation.ts';
 import { type StageMachine, stageAbove } from '../adoption/stage-guard.ts';
 import type { StateFile } from '../adoption/state-file.ts';
+import type { Symptoms } from '../health/symptoms.ts';
 import type { CutOff } from '../identity/cut-off.ts';
 import type { IsolationWatch } from '../identity/isolated-app.ts';
 import type { VetoedJoin } from '../identity/join-retries.ts';
@@ -115,6 +116,7 @@ export interface FenceState {
     /** `state` returns undefined unless `transparent.kernelPath` is set. */
     readonly kernelPath: { state(): KernelPathState | undefined };
   };
+  readonly symptoms: { read(): Symptoms };
   /** All counter buffers of this fence. `readCounters` sums them. */
   counterBuffers(): readonly ArrayBufferLike[];
 }

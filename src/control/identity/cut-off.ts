@@ -67,7 +67,7 @@ const UNLISTED_MAX = 256;
  * member. `shield_reflection` is not about the peer at all: the peer's ping would have made the app send to an
  * untrusted address.
  */
-const UNRELATED_REASONS: ReadonlySet<RejectReason> = new Set([
+export const UNRELATED_REASONS: ReadonlySet<RejectReason> = new Set([
   'peer_changed',
   'label_truncated',
   'dskit_truncated',

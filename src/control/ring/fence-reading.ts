@@ -5,12 +5,14 @@ import type { MergeWarning } from '../../core/gossip/merge/warnings.ts';
 import type { Admission } from '../../core/policy/admission.ts';
 import { STAGES, type Stage } from '../../core/policy/stage.ts';
 import type { FenceConfig } from '../../inputs/config/resolve.ts';
+import type { SourceStatus } from '../../inputs/discovery/resolver.ts';
 import type { Absences } from '../../proxy/contract.ts';
 import { autoWaitMs } from '../adoption/readiness/fully-fenced.ts';
 import type { Step } from '../adoption/readiness/readiness.ts';
 import { hasOtherLabel, knowsMembers, whyUnreadable } from '../adoption/readiness/situation.ts';
 import { mergeAlarmsOf, mergeWarningsOf } from '../fence/merge-findings.ts';
 import { bypassOf, type FenceState, type KernelPathState, nextStage, readyToAdvance } from '../fence/state.ts';
+import type { Symptoms } from '../health/symptoms.ts';
 import type { CutOff } from '../identity/cut-off.ts';
 import type { ForeignTrafficReading } from '../telemetry/foreign-traffic-counts.ts';
 import { REJECTION_ROWS_MAX, type RejectionRow } from '../telemetry/recent-rejections.ts';
@@ -82,6 +84,9 @@ export interface FenceReading {
   /** When a member last stopped sending the cluster label, or 0 if never. */
   readonly lastLabelLossMs: number;
   readonly healthProblems: HealthProblems;
+  readonly symptoms: Symptoms;
+  /** The state of the DNS names and pod selections on the allowlist. */
+  readonly sources: readonly SourceStatus[];
   readonly alarms: readonly MergeAlarm[];
   readonly warnings: readonly MergeWarning[];
   readonly foreignTraffic: ForeignTrafficReading;
@@ -134,6 +139,8 @@ export function readFence(fence: FenceState, nowMs: number): FenceReading {
     lastCutOffMs: fence.adoption.lastCutOffMs(),
     lastLabelLossMs: evidence.lastLabelLossMs(),
     healthProblems: healthProblemsOf(fence, nowMs),
+    symptoms: fence.symptoms.read(),
+    sources: fence.adoption.admission.sources(),
     alarms: mergeAlarmsOf(fence, nowMs),
     warnings: mergeWarningsOf(fence, nowMs),
     foreignTraffic: fence.rejections.foreignTraffic(nowMs),

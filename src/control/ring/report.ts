@@ -19,6 +19,7 @@ import { escapeBytes, escapeText } from '../../core/protocol/codec/text.ts';
 import { type Marks, marksOf, mergeMarks } from '../adoption/readiness/marks.ts';
 import { MemberAddresses, type MemberBehindNat } from '../fence/member-addresses.ts';
 import { type FenceState, foreignAddresses, peerRecords } from '../fence/state.ts';
+import type { Onsets } from '../health/onsets.ts';
 import type { MissingMember } from '../identity/missing-members.ts';
 import type { LabelCount } from '../telemetry/foreign-labels.ts';
 import { alarmKey, warningKey } from '../telemetry/log/ring-log.ts';
@@ -42,6 +43,7 @@ export interface RingReport extends MergedFences {
   /** The sum of the counters of the ring's fences in this process, including fences that have since been removed. */
   readonly counters: CounterReading;
   readonly foreignLabels: readonly LabelCount[];
+  readonly onsets: Onsets;
 }
 
 interface MergedFences {

@@ -25,6 +25,7 @@ import type { StageAnswer, StageRequest } from '../adoption/stage-guard.ts';
 import { type GatewayAddress, NO_LEADER, type RingLeader } from '../fence/leader.ts';
 import type { FenceRing } from '../fence/parts.ts';
 import type { FenceState } from '../fence/state.ts';
+import { Onsets } from '../health/onsets.ts';
 import { createSharedAnswers, type SharedAnswers } from '../probe/shared-answers.ts';
 import { ForeignLabelCounters } from '../telemetry/foreign-labels.ts';
 import { mergeFences, type RingReport } from './report.ts';
@@ -67,6 +68,7 @@ export class Ring implements FenceRing {
   /** The counters of removed fences, so that the ring's totals never decrease. */
   readonly #removedFenceCounters = new ArrayBuffer(COUNTER_BYTES);
   readonly #foreignLabels = new ForeignLabelCounters(RING_FOREIGN_LABELS_MAX);
+  readonly #onsets = new Onsets();
   readonly #clock: Clock;
   /**
    * When a fence is removed, the ring keeps that fence's last manual stage change here, for fences that start later.
@@ -229,6 +231,6 @@ export class Ring implements FenceRing {
       ...this.#fences.flatMap((fence) => fence.counterBuffers()),
     ]);
     const foreignLabels = this.#foreignLabels.read(this.#fences, joined.nowMs);
-    return { ...joined, id: this.id, counters, foreignLabels };
+    return { ...joined, id: this.id, counters, foreignLabels, onsets: this.#onsets };
   }
 }

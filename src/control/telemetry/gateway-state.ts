@@ -19,6 +19,11 @@ export interface GatewayState {
   apiServer(): ApiServerState;
   cluster(): ClusterState;
   /**
+   * When the leader last requested this gateway's report, or 0 if never. Undefined if the gateway was not installed by
+   * the chart, so that no leader is expected.
+   */
+  leaderContactMs(): number | undefined;
+  /**
    * The gateway may have mistakenly grouped the pods of several rings into one ring. Returns the rings for which it
    * suspects this, as a map from the ring's escaped name to the reason for the suspicion.
    */
@@ -36,6 +41,8 @@ export interface GatewayState {
         readonly namespace?: string;
         readonly rings: readonly string[];
         readonly whySkipped?: string;
+        readonly isReady?: true;
+        readonly isTerminating?: true;
       }
     | undefined;
 }
@@ -148,6 +155,8 @@ export interface ClusterRing {
    * overall verdict. The field is missing if the leader runs an earlier release of Ringfence.
    */
   readonly findings?: readonly ReportedFinding[] | undefined;
+  /** Missing if the leader or the CRD is from an earlier release of Ringfence. */
+  readonly signals?: readonly ReportedSignal[] | undefined;
   /** The change to the next higher stage, with a sentence for each reason that blocks it. */
   readonly next?: ClusterStep | undefined;
   /** A summary of rejected traffic. Undefined if nothing was rejected. */
@@ -187,4 +196,17 @@ export interface ReportedFinding {
    * that change.
    */
   readonly subject?: string | undefined;
+}
+
+/**
+ * A signal (report/findings/signals) in the form that gateways exchange. A later Ringfence release may add names and
+ * states. The overview's `ShownSignal` describes the fields.
+ */
+export interface ReportedSignal {
+  readonly name: string;
+  readonly state: string;
+  readonly text?: string | undefined;
+  readonly peers?: string[] | undefined;
+  readonly since?: string | undefined;
+  readonly findings?: string[] | undefined;
 }

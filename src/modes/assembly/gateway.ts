@@ -200,6 +200,7 @@ export class GatewayAssembly {
       unselectedAt: createUnselectedPodLookup(api, settings, clock),
       watches: cluster.watches,
       cluster: () => coordination?.cluster() ?? { why: NOT_INSTALLED, isStandalone: true },
+      leaderContactMs: () => coordination?.follower.lastRequestMs(),
     });
     const state = processState(rings, readiness, { config: reload.last, stateFile: stateFile?.problem }, view);
     const retire = async () => {

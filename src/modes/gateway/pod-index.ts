@@ -19,7 +19,8 @@ import { createPodHistory, type PodHistory } from './pod-history.ts';
 import { qualifiedName, whyMayBeSeveralRings } from './survey.ts';
 
 interface IndexedPod {
-  readonly pod: Pick<Pod, 'namespace' | 'name' | 'addresses' | 'labels' | 'annotations' | 'finished' | 'ready'>;
+  readonly pod: Pick<Pod, 'namespace' | 'name' | 'addresses' | 'labels' | 'annotations' | 'finished' | 'ready'> &
+    Partial<Pick<Pod, 'leaving'>>;
   /** The rings that the pod is a member of. Undefined if a ring's name is unknown. */
   readonly rings: readonly Pick<Membership, 'cluster'>[] | undefined;
   readonly plan?: Pick<PodPlan, 'skipped'>;
@@ -85,6 +86,8 @@ export function createPodIndex(log: Pick<Log, 'warn'>, clock: Clock): PodIndex {
         name: escapeText(only.pod.name),
         namespace: only.pod.namespace,
         rings: (only.rings ?? []).map(ringIdOf),
+        ...(only.pod.ready && { isReady: true }),
+        ...(only.pod.leaving && { isTerminating: true }),
         // Report why the gateway skipped the pod, unless the cause is a misconfiguration. A misconfigured pod keeps its
         // existing fence.
         ...(only.plan?.skipped?.isMisconfigured === false && {

@@ -13,6 +13,7 @@ interface ViewOptions {
   readonly gateway: Pick<Gateway, 'pods' | 'unfencedPorts'>;
   readonly podIndex: Pick<PodIndex, 'hasSynced' | 'doubts' | 'peerText' | 'podAt' | 'podsOf'>;
   readonly cluster: GatewayState['cluster'];
+  readonly leaderContactMs: GatewayState['leaderContactMs'];
   /** Describes the pod at an address, for pods that the gateway has not selected for fencing (unselected-pods.ts). */
   readonly unselectedAt?: (address: string) => string | undefined;
   /** All watches of the API server. */
@@ -24,6 +25,7 @@ export function createGatewayView({
   gateway,
   podIndex,
   cluster,
+  leaderContactMs,
   unselectedAt,
   watches,
 }: ViewOptions): GatewayState {
@@ -47,6 +49,7 @@ export function createGatewayView({
       };
     },
     cluster,
+    leaderContactMs,
     doubts: () => new Map([...podIndex.doubts()].map(([cluster, doubt]) => [escapeRingName(cluster), doubt])),
     // Looking up a pod that the gateway has not selected takes a request to the API server. Anyone can make a fence
     // reject traffic, so do not look up the senders of rejected traffic. For those senders, `about.unlisted` is always

@@ -382,6 +382,7 @@ export function clusterRingOf(status: RingStatus | undefined, object?: ClusterRi
       status.goal && `${status.goal}${status.goalSource === undefined ? '' : ` (${escapeText(status.goalSource)})`}`,
     verdict: findings,
     findings: status.allFindings,
+    signals: status.signals,
     next: status.next,
     knocks: status.knocks,
     silentNodes,

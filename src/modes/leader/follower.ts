@@ -26,7 +26,7 @@ import { ringVerdict } from '../../report/admin/overview/verdict.ts';
 import { isNotable, oneOfEachCode, withFenceNames } from '../../report/findings/finding.ts';
 import { cutOffFacts } from '../../report/findings/of-cut-off.ts';
 import type { FenceSurroundings } from '../../report/findings/of-fence.ts';
-import { ringFindings } from '../../report/findings/of-process.ts';
+import { ringHealth } from '../../report/findings/of-process.ts';
 import { foreignMembersIn, readingOf } from '../../report/findings/reading.ts';
 import type { LocalPod } from '../gateway/pod-reconciler.ts';
 import { qualifiedName } from '../gateway/survey.ts';
@@ -98,6 +98,11 @@ export class Follower {
 
   constructor(options: FollowerOptions) {
     this.#options = options;
+  }
+
+  /** When the leader last requested a report, or 0 if never. */
+  lastRequestMs(): number {
+    return this.#lastRequestMs;
   }
 
   leaderOf(ring: string): RingLeader {
@@ -343,7 +348,7 @@ function reportOf(
   addresses: ReadonlyMap<string, readonly string[]>,
 ): Omit<ReportedRing, 'settings'> {
   const gateway = options.gateway();
-  const findings = ringFindings(ring, report, { ...options, gateway });
+  const { findings, signals } = ringHealth(ring, report, { ...options, gateway });
   const reading = readingOf(report, gateway);
   const { knocks } = foreignTrafficOf(reading);
   const { next } = report;
@@ -425,6 +430,7 @@ function reportOf(
       .sort((a, b) => (a.name < b.name ? -1 : 1)),
     verdict: ringVerdict(findings, reading, knocks),
     findings: oneOfEachCode(findings.filter(isNotable)).map(withFenceNames),
+    signals: [...signals],
     knocks,
     hasAlarms: report.alarms.length > 0,
     foreigners: foreignMembersIn(reading)

@@ -12,6 +12,7 @@ import {
   fleetStepSchema,
   manualStepSchema,
   objectionsSchema,
+  signalSchema,
   verdictSchema,
 } from './status.ts';
 
@@ -136,6 +137,8 @@ const reportedRing = z.object({
    * included. Earlier Ringfence releases omit this field.
    */
   findings: z.array(findingSchema).optional(),
+  /** Earlier Ringfence releases omit this field. */
+  signals: z.array(signalSchema).optional(),
   knocks: answerSchema,
   /**
    * Whether the ring is confirmed to have merged with another ring. If so, the text in `verdict` mentions the merge.

@@ -6,11 +6,12 @@ import { longestWait } from '../../control/adoption/readiness/readiness.ts';
 import { spanText } from '../../control/adoption/readiness/texts.ts';
 import type { Settling } from '../../control/adoption/settling.ts';
 import { stageAbove, wouldSeparateReleases } from '../../control/adoption/stage-guard.ts';
+import type { ReportedSignal } from '../../control/telemetry/gateway-state.ts';
 import { highestOf, isBelow, STAGE_INDEX, type Stage } from '../../core/policy/stage.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import { keyOf, rowOf, withFenceNames } from '../../report/findings/finding.ts';
 import { withoutFigures } from '../../report/findings/released.ts';
-import { sentences } from '../../report/findings/words.ts';
+import { isoSeconds, sentences } from '../../report/findings/words.ts';
 import {
   isWithdrawn,
   NO_FLEET_STEP,
@@ -24,6 +25,7 @@ import { decideAllowlistStatus } from './outside-members.ts';
 import type { NodeFacts, RingFacts } from './ring-facts.ts';
 import { assessRing, describeUnresponsive, type RingAssessment, unresponsiveNodes } from './ring-findings.ts';
 import { decideLabel, type LabelFacts } from './ring-label.ts';
+import { signalsOverNodes, unreadySignal } from './ring-signals.ts';
 import { type Condition, digestOf, type RingStatus, truncateMessage } from './status.ts';
 import { decideStep, type StepDecision } from './step.ts';
 import { decideStepBack, pinnedStage, STEP_BACK_STAGE } from './step-back.ts';
@@ -124,10 +126,12 @@ export function ringStatusOf(facts: RingFacts): {
   const message = sentences(`${findings.head}.`, findings.text);
   const isolation = { type: 'Isolated', status: isolated, reason: verdict, message };
   const problems = (facts.gatewayProblems ?? []).map(({ text }) => truncateMessage(text));
+  const signals = signalsOverNodes(facts, assessment.findings);
+  const badSignal = unreadySignal(signals, facts.wallMs);
   const status: RingStatus = {
     ...baseStatusOf(
       facts,
-      conditionsOf(facts, assessment, whyReconciling(facts, decision, next, waitMs), decision, isolation),
+      conditionsOf(facts, assessment, whyReconciling(facts, decision, next, waitMs), decision, isolation, badSignal),
     ),
     ring: facts.ring,
     settings: rawSpec,
@@ -146,6 +150,7 @@ export function ringStatusOf(facts: RingFacts): {
     configured: decision.target?.configured,
     verdict,
     findings,
+    signals,
     allFindings: assessment.findings
       .slice(0, FINDINGS_MAX)
       .map((one) => withFenceNames({ ...one, text: truncateMessage(one.text) })),
@@ -166,6 +171,7 @@ export function ringStatusOf(facts: RingFacts): {
   const hasAlarms = reports.some((report) => report.hasAlarms);
   const messageDigest = digestOf([
     assessment.findings.map(keyOf),
+    signals.map(({ state, peers }) => [state, peers]),
     legacyVerdictText,
     next?.objections,
     waitMs !== undefined,
@@ -290,7 +296,7 @@ export function unusedStatusOf(
 }
 
 function baseStatusOf({ wallMs, installation, generation, before }: StatusContext, found: readonly ConditionFields[]) {
-  const now = new Date(wallMs).toISOString().replace(/\.\d+/, '');
+  const now = isoSeconds(wallMs);
   const conditions = found.map((one): Condition => {
     const last = before?.conditions.find(({ type, status }) => type === one.type && status === one.status);
     const lastTransitionTime = last?.lastTransitionTime ?? now;
@@ -369,6 +375,7 @@ function conditionsOf(
   progress: ConditionReason | undefined,
   decision: StepDecision,
   isolation: ConditionFields,
+  badSignal: ReportedSignal | undefined,
 ): readonly ConditionFields[] {
   const effects = findings.flatMap((one) => {
     const { object, verdict } = rowOf(one);
@@ -385,7 +392,8 @@ function conditionsOf(
     stalled ??
     effects.find(({ isHeadline }) => !isHeadline) ??
     reconciling ??
-    (hasProblems ? isolation : undefined);
+    (hasProblems ? isolation : undefined) ??
+    (badSignal && { reason: 'Unhealthy', message: `The signal ${badSignal.name} is bad. ${badSignal.text}` });
   const merge = cutOff && findings.find((one) => rowOf(one).verdict === 'merged');
   const readyReason = { reason: 'AtStage', message: `The ring is at ${decision.stages.join(' and ')}.` };
   const none = { reason: 'None', message: '' };
@@ -452,6 +460,7 @@ export function differsBeyondMessages(a: RingStatus | undefined, b: RingStatus):
         // If the installed CRD is from an older Ringfence release, the API server prunes these keys. Ignore them, or
         // the leader would rewrite the status in every round.
         allFindings: [],
+        signals: [],
         manualStep: undefined,
         knocks: status.knocks?.kind,
         next: status.next && { ...status.next, against: [], objections: [] },

@@ -32,6 +32,15 @@ export const findingSchema = z.object({
   subject: z.string().optional(),
 });
 
+export const signalSchema = z.object({
+  name: z.string(),
+  state: z.string(),
+  text: z.string().optional(),
+  peers: z.array(z.string()).optional(),
+  since: z.string().optional(),
+  findings: z.array(z.string()).optional(),
+});
+
 export const objectionsSchema = z
   .array(z.object({ key: z.string(), cuts: z.boolean() }))
   .optional()
@@ -147,6 +156,12 @@ export const statusSchema = z.object({
   findings: verdictSchema
     .optional()
     .describe("The summary of the ring's health that the web UI and `ringfence status` show."),
+  signals: z
+    .array(signalSchema.extend({ lastTransitionTime: z.string().optional() }))
+    .optional()
+    .describe(
+      'The measurements that decide whether the ring is healthy. The state of each is good, bad, unknown or not_measured.',
+    ),
   allFindings: z
     .array(findingSchema)
     .optional()

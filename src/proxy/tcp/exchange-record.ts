@@ -17,6 +17,7 @@ import {
   type SeenFrame,
   unclearPeerOf,
 } from '../judge.ts';
+import { OutcomeWatch } from './outcome.ts';
 import { PROGRESS, type Progress } from './slots.ts';
 
 const NO_LABEL = new Uint8Array(0);
@@ -31,6 +32,8 @@ interface Judged extends TrafficClass {
 }
 
 export class ExchangeRecord {
+  /** Set once a connection from the app has been evaluated, unless it carries a gossip packet or a ping. */
+  outcome: OutcomeWatch | undefined;
   readonly #context: FenceContext;
   readonly #stream: AcceptedStream;
   readonly #peer: CachedPeer;
@@ -101,6 +104,7 @@ export class ExchangeRecord {
     const decision = judge(this.#context, frame, this.#peer);
     this.#verdict = { frame, decision };
     if (decision.verdict === 'pass') this.#noteForwarded();
+    if (frame.direction === 'outbound' && header.kind === 'stream' && !isProbe) this.#watchOutcome(decision);
     return decision;
   }
 
@@ -162,6 +166,7 @@ export class ExchangeRecord {
    * arrive before the verdict are added to a counter only once the verdict is known.
    */
   count(bytes: number): void {
+    this.outcome?.progressed();
     this.#bytes += bytes;
     this.#uncounted += bytes;
     if (this.#judged === undefined) return;
@@ -175,6 +180,7 @@ export class ExchangeRecord {
    */
   cut(reason: RejectReason): void {
     if (this.#judged === undefined) return;
+    this.outcome?.rejected(reason);
     this.#context.counters.cut(this.#judged, reason);
     this.#report(this.#judged, reason);
   }
@@ -187,6 +193,16 @@ export class ExchangeRecord {
     const { transport, kind, label } = header;
     const labelState = labelStateOf(this.#stateOf(header));
     return { atMs: this.#context.now(), direction, transport, kind, peer, labelState, label, rejected, answer };
+  }
+
+  #watchOutcome({ verdict, reason }: Decision): void {
+    const context = this.#context;
+    const { address, port } = this.#stream.peer;
+    this.outcome = new OutcomeWatch(context.now, (result) => {
+      // A dial that fails or times out is reported separately.
+      if (this.#connected || result === 'rejected') context.onExchange?.({ peer: { address, port }, result });
+    });
+    if (verdict === 'reject' && reason !== undefined) this.outcome.rejected(reason);
   }
 
   #stateOf({ transport, label, malformed }: StreamHeader): FrameState {

@@ -175,6 +175,8 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
 
   onError(socket: StreamSocket, error: Error): void {
     if (socket !== this.#socket && !this.#record.isConnected()) this.#unreachable(error.message);
+    if (socket === this.#socket) this.#record.outcome?.appClosed();
+    else this.#record.outcome?.peerReset();
     this.#phase.onError(socket, error);
   }
 
@@ -183,6 +185,7 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
     else this.#dialTimer?.clear();
     this.#phase.onClose(socket, hadError);
     if (this.#upstream?.closed === false || !this.#socket.closed) return;
+    this.#record.outcome?.finish();
     this.#inspection.close();
     this.#onDone?.();
     this.#onDone = undefined;
@@ -501,7 +504,10 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
           // `#headerTap` evaluates the header once it is complete, so the call above may have rejected the stream.
           if (!this.#socket.destroyed) this.#record.count(chunk.length);
         },
-        onAnswer: (chunk) => this.#record.count(chunk.length),
+        onAnswer: (chunk) => {
+          this.#record.outcome?.responded();
+          this.#record.count(chunk.length);
+        },
         afterRequest: (chunk) => {
           if (!this.#watchObserved()) this.#inspection.sawRequest(chunk);
         },
@@ -511,9 +517,13 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
         onRequestEnd: () => {
           this.#headerTap?.(NO_BYTES, true);
           this.#watchObserved();
+          this.#record.outcome?.appClosed();
           this.#inspection.requestEnded();
         },
-        onAnswerEnd: () => this.#inspection.answerEnded(),
+        onAnswerEnd: () => {
+          this.#record.outcome?.peerFinished();
+          this.#inspection.answerEnded();
+        },
         onCut: (reason) => {
           // At `observe`, the stream may be cut before its header is complete. Evaluate the part of the header that
           // arrived.

@@ -328,6 +328,7 @@ export function engineEvents(
   return {
     onRejection: context.onRejection,
     onFailedDial: (dial) => context.onFailedDial?.(dial),
+    onExchange: (exchange) => context.onExchange?.(exchange),
     onLabelOverMtu: (datagram) => context.onLabelOverMtu?.(datagram),
     onFault: context.onFault,
     onUnclearPeer: worker.ask,

@@ -12,6 +12,8 @@ export interface Finding extends ReportedFinding {
   readonly headline?: Headline & { readonly kind: VerdictKind };
   /** The names of the fences that have this problem. */
   readonly fences?: readonly string[];
+  /** The members or addresses that the finding is about. They come from `who` in its facts. */
+  readonly peers?: readonly string[];
 }
 
 type Facts<Code extends FindingCode> = FactsOf<Code> extends undefined ? [] : [facts: FactsOf<Code>, subject?: string];
@@ -24,7 +26,8 @@ export function found<Code extends FindingCode>(code: Code, ...given: Facts<Code
 export function found(code: FindingCode, facts?: unknown, subject?: string): Finding {
   const { level, verdict = 'unsure', title, remedy = '', say } = FINDINGS[code];
   const words = say(facts as never, remedy);
-  const finding = { code, level, ...(subject !== undefined && { subject }) };
+  const { who } = (facts ?? {}) as { readonly who?: unknown };
+  const finding = { code, level, ...(subject !== undefined && { subject }), ...(Array.isArray(who) && { peers: who }) };
   if (typeof words === 'string') return { ...finding, text: title === undefined ? words : `${title}: ${words}` };
   return { ...finding, text: sentences(`${words.head}.`, words.text), headline: { kind: verdict, ...words } };
 }
@@ -68,6 +71,13 @@ export function ranked(all: readonly (Finding | false | undefined)[]): Finding[]
     .map((same) => (same[0].fences ? { ...same[0], fences: same.flatMap(({ fences = [] }) => fences) } : same[0]))
     .filter(({ code }) => code !== 'isolated' || !isDoubted)
     .sort((a, b) => rankOf(a) - rankOf(b));
+}
+
+/** Drops the findings that another one hides (`hiddenBy`). A finding that is itself hidden hides nothing. */
+export function withoutHidden(all: readonly Finding[]): Finding[] {
+  const detected = new Set(all.map(({ code }) => code));
+  const isShown = (code: string): boolean => detected.has(code) && !rowOf({ code }).hiddenBy?.some(isShown);
+  return all.filter(({ code }) => isShown(code));
 }
 
 export function oneOfEachCode<One extends ReportedFinding>(findings: readonly One[]): One[] {

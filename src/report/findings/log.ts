@@ -5,7 +5,7 @@ import { type Clock, every } from '../../base/process/clock.ts';
 import type { Log } from '../../control/telemetry/log/log.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import { type Finding, oneOfEachCode, rowOf } from './finding.ts';
-import { type FindingSources, processFindings, ringFindings } from './of-process.ts';
+import { type FindingSources, processFindings, ringHealth } from './of-process.ts';
 import { sum } from './words.ts';
 
 /** How often the findings are checked, and how often a lasting problem is logged again. */
@@ -35,7 +35,7 @@ export function logFindings(sources: FindingSources, log: Pick<Log, 'info' | 'wa
     if (clock.now() - startedMs >= FINDING_LOG_MS.poll) byRing.set(undefined, processFindings(sources));
     for (const ring of sources.rings.list()) {
       const report = await ring.report();
-      if (report !== undefined) byRing.set(ring.id, ringFindings(ring, report, sources));
+      if (report !== undefined) byRing.set(ring.id, ringHealth(ring, report, sources).findings);
     }
     const before = logged;
     logged = new Map();

@@ -5,7 +5,7 @@ import { gracePeriodS, percentEncoded } from '../../control/ring/orphans.ts';
 import { pagesOf } from '../../core/gossip/hash-ring-table.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import { type Finding, found } from './finding.ts';
-import { addressFindings, unexplainedSplit, wrongAddressesIn } from './of-addresses.ts';
+import { addressFindings, wrongAddressesIn } from './of-addresses.ts';
 import { reachabilityFindings } from './of-reachability.ts';
 import { type RingReading, whoAt } from './reading.ts';
 import { compareText } from './words.ts';
@@ -28,25 +28,14 @@ export function healthFindings(reading: RingReading): (Finding | false)[] {
   const suspects = reading.warnings.flatMap(({ kind, name }) => (kind === 'member' ? name : []));
   // A member whose fence rejects its peers' pings also looks as if it were flapping.
   const rejecting = missedPortsIn(reading).map(({ receiver }) => receiver);
-  // A member that advertises a wrong address also loses UDP acks, and its hash ring instance looks orphaned. So the
-  // findings for those symptoms are suppressed while any member has a wrong address.
+  const all = reading.fences.filter(({ isAppUp }) => isAppUp !== false).map(({ healthProblems }) => healthProblems);
+  const [protocol] = all.flatMap(({ otherProtocol }) => otherProtocol ?? []);
+  const unmet = all.flatMap(({ unmet }) => unmet.map((address) => ({ address })));
+  const ring = reading.cluster;
   return [
     ...addressFindings(reading),
     ...reachabilityFindings(reading, new Set([...misaddressed, ...suspects, ...rejecting])),
-    ...(misaddressed.size > 0 ? [] : otherFindings(reading)),
-  ];
-}
-
-function otherFindings(reading: RingReading): (Finding | false)[] {
-  const { cluster: ring, fences, doubt } = reading;
-  const all = fences.filter(({ isAppUp }) => isAppUp !== false).map(({ healthProblems }) => healthProblems);
-  const [protocol] = all.flatMap(({ otherProtocol }) => otherProtocol ?? []);
-  if (protocol !== undefined) return [found('not_gossip', { ring, protocol })];
-  // In a split ring, the hash rings still list the instances of members in the other half. Those instances would look
-  // dead.
-  if (unexplainedSplit(reading) !== undefined || doubt !== undefined) return [];
-  const unmet = all.flatMap(({ unmet }) => unmet.map((address) => ({ address })));
-  return [
+    protocol !== undefined && found('not_gossip', { ring, protocol }),
     unmet.length > 0 && found('never_met', { ring, who: whoAt(reading, unmet) }),
     blockedUdp(reading),
     deadInstances(reading),

@@ -11,13 +11,10 @@ import type { UnownedFacts } from './table.ts';
 export function partitionFindings(reading: RingReading): (Finding | false)[] {
   const { unowned, foreignOwners } = judge(reading);
   const { unreadRings, otherKeys } = reading.partitions;
-  // If a partition's owner is cut off, or in the other half of a split ring, it looks dead although it is alive.
-  const areMembersMissing =
-    reading.split !== undefined ||
-    reading.doubt !== undefined ||
-    reading.fences.some(({ cutOffs }) => cutOffs.length > 0);
-  const failing = areMembersMissing ? [] : unowned.filter(({ failsQueries }) => failsQueries);
-  const inactive = areMembersMissing ? [] : unowned.filter(({ failsQueries }) => !failsQueries);
+  // An owner in the other half of a split ring looks dead. That is so even if `wrong_address` replaces `split`.
+  const reported = reading.split === undefined ? unowned : [];
+  const failing = reported.filter(({ failsQueries }) => failsQueries);
+  const inactive = reported.filter(({ failsQueries }) => !failsQueries);
   return [
     failing.length > 0 && found('partition_without_owner', { ring: reading.cluster, ...unownedFacts(failing) }),
     inactive.length > 0 && found('inactive_partition_without_owner', unownedFacts(inactive)),

@@ -3,13 +3,14 @@ import type { RingReport } from '../../control/ring/report.ts';
 import type { Ring } from '../../control/ring/ring.ts';
 import type { Rings } from '../../control/ring/rings.ts';
 import { clusterRings, type GatewayState } from '../../control/telemetry/gateway-state.ts';
-import { type Finding, found, ranked } from './finding.ts';
+import { type Finding, found, ranked, withoutHidden } from './finding.ts';
 import { type FenceSurroundings, fencesFindings } from './of-fence.ts';
 import { partitionFindings } from './of-partitions.ts';
 import { unfencedPortFindings } from './of-ports.ts';
 import { refusedReleases } from './of-releases.ts';
 import { gossipFindings } from './of-ring.ts';
 import { readingOf } from './reading.ts';
+import { assessHealth, type RingHealth } from './signals/assess.ts';
 
 export interface FindingSources extends FenceSurroundings {
   readonly rings: Pick<Rings, 'list'>;
@@ -36,16 +37,17 @@ function gatewayFindings(gateway: GatewayState): (Finding | false)[] {
   ];
 }
 
-/** Returns this process's findings for one of its rings. The first finding is the headline. */
-export function ringFindings(ring: Pick<Ring, 'fences'>, report: RingReport, sources: FenceSurroundings): Finding[] {
+/** Returns this process's signals and findings for one of its rings. */
+export function ringHealth(ring: Pick<Ring, 'fences'>, report: RingReport, sources: FenceSurroundings): RingHealth {
   const reading = readingOf(report, sources.gateway);
-  return ranked([
+  const detected = ranked([
     ...gossipFindings(reading),
     ...partitionFindings(reading),
     ...refusedReleases(reading),
     ...unfencedPortFindings(report.id, sources.gateway),
     ...fencesFindings(ring.fences, report.marks, sources),
   ]);
+  return assessHealth(reading, withoutHidden(detected));
 }
 
 /**

@@ -7,7 +7,7 @@ import { formatEndpoint } from '../../core/protocol/address.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import { type Finding, found } from './finding.ts';
 import { type RingReading, whoAt } from './reading.ts';
-import { compareText, nameList } from './words.ts';
+import { compareText, nameList, utcText } from './words.ts';
 
 /**
  * The reject reasons that can apply to a member of the fence's own ring. Such a member may be rejected if it has no
@@ -109,5 +109,5 @@ function flappingFinding(reading: RingReading, reports: readonly FlappingMember[
 /** The earliest time, as in "2026-01-31 09:30:00 UTC". */
 function since({ clock }: RingReading, rows: readonly { readonly sinceMs: number }[]): string {
   const firstMs = rows.reduce((earliest, { sinceMs }) => Math.min(earliest, sinceMs), Number.POSITIVE_INFINITY);
-  return `${new Date(wallTime(clock, firstMs)).toISOString().slice(0, 19).replace('T', ' ')} UTC`;
+  return utcText(wallTime(clock, firstMs));
 }

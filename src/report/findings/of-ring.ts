@@ -3,7 +3,7 @@ import { type ClassifiedMember, isBehindOtherFence, isPresent } from '../../cont
 import { whyText } from '../../core/gossip/seals.ts';
 import { formatEndpoint } from '../../core/protocol/address.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
-import { type Finding, found, ranked } from './finding.ts';
+import { type Finding, found } from './finding.ts';
 import { natFinding, unexplainedSplit } from './of-addresses.ts';
 import { cutOffFacts } from './of-cut-off.ts';
 import { healthFindings, missedPortsFinding } from './of-health.ts';
@@ -18,50 +18,49 @@ const NEWCOMER_MS = 10_000;
 
 type AliveMembers = readonly ClassifiedMember[];
 
-/**
- * Returns the findings about a ring's gossip. There is always at least one. Some findings only say that the fence lacks
- * information, for example about who the members are. A fault such as a merge or a split can cause that, so those
- * findings are reported only if no fault explains them.
- */
-export function gossipFindings(reading: RingReading): Finding[] {
+/** Returns what the detectors find in a ring's gossip. The table of findings says which of them hide others. */
+export function gossipFindings(reading: RingReading): (Finding | false | undefined)[] {
   const { cluster: ring, doubt } = reading;
-  const moved = movedPortFinding(reading);
-  if (reading.lowest.isIdle) return [moved ?? idleFinding(reading)];
+  if (reading.lowest.isIdle) return [movedPortFinding(reading), idleFinding(reading)];
   const alive = reading.members.filter(isPresent);
-  const cutOff = cutOffFacts(reading).map((facts) => found('cut_off', facts));
-  const faults = ranked([
-    merged(reading, alive) ?? foreignInstances(reading) ?? suspected(reading, alive),
-    // If the pods may form several separate rings, do not report a split, because nobody should join those rings.
-    doubt === undefined ? split(reading) : found('several_rings', { ring, why: doubt }),
+  return [
+    ...cutOffFacts(reading).map((facts) => found('cut_off', facts)),
+    merged(reading, alive),
+    foreignInstances(reading),
+    suspected(reading, alive),
+    doubt !== undefined && found('several_rings', { ring, why: doubt }),
+    split(reading),
     bypassed(reading),
-    moved,
+    movedPortFinding(reading),
     ...otherKeys(reading),
     missedPortsFinding(reading),
-    // A cut-off member can cause the same symptoms as any health problem, so suppress the health findings while a
-    // member is cut off.
-    ...(cutOff.length > 0 ? [] : healthFindings(reading)),
-  ]);
-  if (faults.length > 0) return [...cutOff, ...faults];
-  // If members are cut off, that explains why members are missing. It does not explain unexpected members, so still
-  // report those.
-  if (cutOff.length > 0) return ranked([...cutOff, outsideRules(reading, alive)]);
-  const nat = natFinding(reading);
-  const gap = blind(reading, alive) ?? outsideRules(reading, alive) ?? unproven(reading, alive);
-  if (gap !== undefined || nat?.headline !== undefined) return ranked([gap, nat]);
-  const { missing, suspectInstances } = reading;
+    ...healthFindings(reading),
+    natFinding(reading),
+    ...membershipDoubts(reading, alive),
+    ...leftovers(reading, alive),
+  ];
+}
+
+function membershipDoubts(reading: RingReading, alive: AliveMembers): (Finding | undefined)[] {
+  const doubts = [blind(reading, alive), outsideRules(reading, alive)];
+  // Only members that are known and on the allowlist can still lack proof.
+  return doubts.some(Boolean) ? doubts : [unproven(reading, alive)];
+}
+
+/** Reports the members and hash ring instances that a rollout leaves behind for a while. */
+function leftovers(reading: RingReading, alive: AliveMembers): (Finding | false)[] {
+  const { cluster: ring, missing, suspectInstances } = reading;
   const unused = inUnusedKeys(reading);
   const withoutMember = suspectInstances.filter(
     (one) => one.kind === 'no_member' || (one.kind === 'unused_key' && !unused.has(one)),
   );
   const unusedKeys = Array.from(unused, ({ key }) => escapeText(key));
   const among = { ring, alive: alive.length };
-  return ranked([
+  return [
     missing.length > 0 && found('members_missing', { ...among, who: whoAt(reading, missing) }),
     withoutMember.length > 0 && found('instances_without_member', { ...among, who: idsOf(withoutMember) }),
     unusedKeys.length > 0 && found('hash_ring_unused', unusedKeys.sort()),
-    nat,
-    found('isolated', { ...among, stage: reading.lowest.stage }),
-  ]);
+  ];
 }
 
 /**

@@ -1,5 +1,6 @@
 /** The types for the table of findings (table.ts). Each row of that table defines one kind of finding. */
 import type { ReportedFinding } from '../../control/telemetry/gateway-state.ts';
+import type { SignalName } from './signals/signal.ts';
 
 /** The verdict kinds, worst first. `Verdict` in admin/overview/model.ts explains each. */
 export const VERDICT_KINDS = ['cut_off', 'merged', 'split', 'unsure', 'no_merge_seen', 'own'] as const;
@@ -44,6 +45,16 @@ export interface FindingRow {
    * single ring. `leader` means that only the leader reports it, and `check` that only `ringfence check` does.
    */
   readonly scope?: 'process' | 'leader' | 'check';
+  /** The signal that is bad, or unknown, whenever this finding is active. */
+  readonly makesBad?: SignalName;
+  readonly makesUnknown?: SignalName;
+  /** The other signals for which this finding is a likely cause. An explained signal gets no finding of its own. */
+  readonly explains?: readonly SignalName[];
+  /**
+   * The codes of the findings that hide this one, if the same process reports them for the same ring. The automatic
+   * step back reads some findings (leader/step-back.ts), so hiding them changes a decision.
+   */
+  readonly hiddenBy?: readonly string[];
   readonly alert?: FindingAlert;
   /**
    * `summary` explains the finding in general terms, and `remedy` says how to fix it. The alerts and the manual use

@@ -67,9 +67,39 @@ function unownedText({ ids, keys }: UnownedFacts): string {
   return `${isOne ? 'Partition' : 'Partitions'} ${nameList(ids)} in ${nameList(keys)} ${isOne ? 'has' : 'have'} no live owner`;
 }
 
+/** While one of these is active, members seem never to have met, to lose datagrams, or to have left dead instances. */
+const BROKEN_GOSSIP = ['cut_off', 'wrong_address', 'not_gossip', 'split', 'several_rings'];
+
+/** The faults that explain why a fence lacks information about the members. */
+const FAULTS = [
+  ...['merged', 'foreign_instances', 'merge_suspected', 'split', 'several_rings', 'never_met'],
+  ...['gossip_past_fence', 'gossip_port_differs', 'peer_port_not_fenced', 'not_gossip'],
+  ...['app_key_wrong', 'member_key_differs', 'member_unreachable', 'member_flapping', 'udp_blocked'],
+  ...['wrong_address', 'wrong_instance_address', 'duplicate_instance_id', 'dead_instance'],
+];
+
+/** The findings that say that a fence lacks information about the members. */
+const DOUBTS = [
+  ...['members_unknown', 'still_looking', 'outside_rules'],
+  ...['no_identity_rules', 'members_unproven', 'members_behind_nat'],
+];
+
+/** The facts about a signal that no other finding explains. `seen` is the signal's text. */
+type Unexplained = InRing<{ seen: string; since: string; who: Names }>;
+
+function unexplained(head: (ring: string) => string, short: string) {
+  return ({ ring, seen, since }: Unexplained, remedy: string): Headline => ({
+    head: head(ring),
+    text: `${seen} This began at ${since}. ${remedy}`,
+    short,
+  });
+}
+
 const ROWS = {
   // Findings that can be a ring's verdict, which is the heading of its report.
   cut_off: {
+    makesBad: 'harm',
+    explains: ['members', 'exchanges', 'stability'],
     level: 'problem',
     verdict: 'cut_off',
     alert: alert('MemberCutOff', 'critical', '0m'),
@@ -82,6 +112,8 @@ const ROWS = {
     }),
   },
   merged: {
+    makesBad: 'members',
+    explains: ['stability'],
     level: 'problem',
     verdict: 'merged',
     alert: alert('RingsMerged', 'critical', '1m'),
@@ -94,6 +126,8 @@ const ROWS = {
     }),
   },
   foreign_instances: {
+    makesBad: 'members',
+    hiddenBy: ['merged'],
     level: 'problem',
     verdict: 'merged',
     alert: alert('ForeignInstances', 'critical'),
@@ -106,6 +140,9 @@ const ROWS = {
     }),
   },
   wrong_address: {
+    makesBad: 'members',
+    explains: ['exchanges', 'stability', 'harm'],
+    hiddenBy: ['cut_off'],
     level: 'problem',
     verdict: 'split',
     alert: alert('WrongAddress', 'critical'),
@@ -119,6 +156,8 @@ const ROWS = {
     }),
   },
   split: {
+    makesBad: 'members',
+    hiddenBy: ['several_rings'],
     level: 'problem',
     verdict: 'split',
     alert: alert('RingSplit', 'critical', '2m'),
@@ -131,6 +170,9 @@ const ROWS = {
     }),
   },
   never_met: {
+    makesBad: 'members',
+    explains: ['exchanges'],
+    hiddenBy: BROKEN_GOSSIP,
     level: 'problem',
     verdict: 'split',
     alert: alert('MembersNeverMet', 'critical'),
@@ -144,6 +186,7 @@ const ROWS = {
     }),
   },
   node_silent: {
+    makesBad: 'freshness',
     scope: 'leader',
     level: 'problem',
     verdict: 'unsure',
@@ -159,6 +202,8 @@ const ROWS = {
     }),
   },
   gossip_past_fence: {
+    makesBad: 'coverage',
+    explains: ['members', 'exchanges', 'stability', 'harm'],
     level: 'problem',
     verdict: 'unsure',
     alert: alert('PortNotFenced', 'warning'),
@@ -175,6 +220,8 @@ const ROWS = {
     }),
   },
   gossip_port_differs: {
+    makesBad: 'coverage',
+    explains: ['members', 'exchanges', 'stability', 'harm'],
     level: 'problem',
     verdict: 'unsure',
     alert: alert('PortNotFenced', 'warning'),
@@ -193,6 +240,9 @@ const ROWS = {
     }),
   },
   member_unreachable: {
+    makesBad: 'exchanges',
+    explains: ['members', 'stability'],
+    hiddenBy: ['cut_off'],
     level: 'problem',
     verdict: 'unsure',
     alert: alert('MemberUnreachable', 'warning'),
@@ -208,6 +258,7 @@ const ROWS = {
     }),
   },
   wrong_instance_address: {
+    hiddenBy: ['cut_off'],
     level: 'problem',
     verdict: 'unsure',
     alert: alert('WrongInstanceAddress', 'critical'),
@@ -221,6 +272,7 @@ const ROWS = {
     }),
   },
   duplicate_instance_id: {
+    hiddenBy: ['cut_off'],
     level: 'problem',
     verdict: 'unsure',
     alert: alert('DuplicateInstanceId', 'critical'),
@@ -239,6 +291,7 @@ const ROWS = {
     }),
   },
   partition_without_owner: {
+    hiddenBy: ['cut_off', 'several_rings'],
     level: 'problem',
     verdict: 'unsure',
     alert: alert('PartitionWithoutOwner', 'critical'),
@@ -259,6 +312,7 @@ const ROWS = {
     }),
   },
   dead_instance: {
+    hiddenBy: BROKEN_GOSSIP,
     level: 'problem',
     verdict: 'unsure',
     alert: alert('DeadInstance', 'warning'),
@@ -290,6 +344,8 @@ const ROWS = {
     }),
   },
   peer_port_not_fenced: {
+    makesBad: 'coverage',
+    explains: ['members', 'exchanges', 'stability', 'harm'],
     level: 'problem',
     verdict: 'unsure',
     alert: alert('PortNotFenced', 'warning'),
@@ -308,6 +364,9 @@ const ROWS = {
     }),
   },
   udp_blocked: {
+    makesBad: 'exchanges',
+    explains: ['stability'],
+    hiddenBy: BROKEN_GOSSIP,
     level: 'problem',
     verdict: 'unsure',
     alert: alert('UdpBlocked', 'warning'),
@@ -321,6 +380,8 @@ const ROWS = {
     }),
   },
   member_flapping: {
+    makesBad: 'stability',
+    hiddenBy: ['cut_off'],
     level: 'problem',
     verdict: 'unsure',
     alert: alert('MemberFlapping', 'warning'),
@@ -346,6 +407,9 @@ const ROWS = {
     },
   },
   merge_suspected: {
+    makesUnknown: 'members',
+    explains: ['members'],
+    hiddenBy: ['merged', 'foreign_instances'],
     level: 'warning',
     verdict: 'unsure',
     alert: alert('MergeSuspected', 'warning'),
@@ -369,6 +433,8 @@ const ROWS = {
     }),
   },
   several_rings: {
+    makesUnknown: 'members',
+    explains: ['members'],
     level: 'warning',
     verdict: 'unsure',
     alert: alert('SeveralRings', 'warning', '15m'),
@@ -382,6 +448,8 @@ const ROWS = {
     }),
   },
   app_key_wrong: {
+    makesBad: 'exchanges',
+    explains: ['members', 'stability'],
     level: 'problem',
     verdict: 'unsure',
     alert: alert('KeysOpenNothing', 'warning'),
@@ -395,6 +463,8 @@ const ROWS = {
     }),
   },
   member_key_differs: {
+    makesBad: 'exchanges',
+    explains: ['members', 'stability'],
     level: 'problem',
     verdict: 'unsure',
     alert: alert('MemberKeyDiffers', 'warning'),
@@ -407,6 +477,8 @@ const ROWS = {
     }),
   },
   not_gossip: {
+    explains: ['members', 'exchanges', 'stability', 'harm'],
+    hiddenBy: ['cut_off', 'wrong_address'],
     level: 'warning',
     verdict: 'unsure',
     alert: alert('NotGossip', 'warning', '15m'),
@@ -418,7 +490,67 @@ const ROWS = {
       short: 'Not memberlist traffic',
     }),
   },
+  // The findings for signals that no other finding explains (signals/explain.ts).
+  member_blocked: {
+    makesBad: 'harm',
+    level: 'problem',
+    verdict: 'unsure',
+    summary: "A fence keeps rejecting a member's gossip.",
+    remedy: 'Give the member a fence with the same settings, or run `ringfence stage observe --fleet --force`.',
+    say: unexplained((ring) => `Ringfence is blocking a member of ${ring}`, 'Member blocked'),
+  },
+  exchanges_failing: {
+    makesBad: 'exchanges',
+    level: 'problem',
+    verdict: 'unsure',
+    summary: "An app's joins or push/pulls keep failing.",
+    remedy: 'Check the logs at both ends, and the firewalls and MTU between them.',
+    say: unexplained((ring) => `Connections between members of ${ring} are failing`, 'Connections failing'),
+  },
+  members_absent: {
+    makesBad: 'members',
+    level: 'problem',
+    verdict: 'unsure',
+    summary: 'A listed member has been missing for a minute.',
+    remedy: 'Check that its app runs, and that its gossip port is open in both directions.',
+    say: unexplained((ring) => `Members of ${ring} are missing`, 'Members missing'),
+  },
+  members_suspected: {
+    makesBad: 'stability',
+    level: 'problem',
+    verdict: 'unsure',
+    summary: 'A member keeps being marked suspect.',
+    remedy: 'Check for recent stage changes, packet loss and CPU throttling.',
+    say: unexplained((ring) => `Members of ${ring} keep being suspected`, 'Members suspected'),
+  },
+  gossip_unfenced: {
+    makesBad: 'coverage',
+    level: 'problem',
+    verdict: 'unsure',
+    summary: 'Some gossip bypasses the fences.',
+    remedy: 'Run `ringfence status` at the affected member.',
+    say: unexplained((ring) => `Some gossip of ${ring} bypasses the fences`, 'Gossip bypasses a fence'),
+  },
+  sources_stale: {
+    makesBad: 'freshness',
+    level: 'problem',
+    verdict: 'unsure',
+    summary: 'DNS, the API server or the leader has not responded for a minute.',
+    remedy: 'Check that it runs, and that no firewall or NetworkPolicy blocks it.',
+    say: unexplained((ring) => `The information about ${ring} is out of date`, 'Out of date'),
+  },
+  joiner_blocked: {
+    makesUnknown: 'harm',
+    level: 'warning',
+    verdict: 'unsure',
+    summary: 'An allowlisted address keeps being rejected.',
+    remedy:
+      "If it is your member, give it a fence with this ring's settings. Otherwise remove it from the allowlist, or correct its join addresses.",
+    say: unexplained((ring) => `Ringfence may be blocking a member of ${ring}`, 'Join blocked'),
+  },
   members_unknown: {
+    makesUnknown: 'members',
+    hiddenBy: [...FAULTS, 'cut_off'],
     level: 'warning',
     verdict: 'unsure',
     alert: alert('MembersUnknown', 'info', '1h'),
@@ -437,6 +569,10 @@ const ROWS = {
     }),
   },
   outside_rules: {
+    makesUnknown: 'members',
+    explains: ['members'],
+    // A cut-off explains missing members, but not unexpected ones.
+    hiddenBy: [...FAULTS, 'members_unknown', 'still_looking'],
     level: 'warning',
     verdict: 'unsure',
     alert: alert('OutsideOfRules', 'warning', '15m'),
@@ -449,18 +585,22 @@ const ROWS = {
     }),
   },
   members_behind_nat: {
+    makesUnknown: 'members',
+    hiddenBy: [...FAULTS, 'cut_off'],
     level: 'warning',
     verdict: 'unsure',
     alert: alert('MembersBehindNat', 'info', '1h'),
     summary: 'Members advertise a NAT or host port address that is not on the allowlist.',
-    remedy: `To reach accept, add the members' advertised addresses and source addresses to admit.cidrs. ${NAT_LIMIT} ${NAT_REMEDY}`,
+    remedy: "To reach accept, add the members' advertised addresses and source addresses to admit.cidrs.",
     say: ({ ring, who }: InRing<{ who: Names }>, remedy: string) => ({
       head: `Members of ${ring} gossip through a host port, NAT or a second interface`,
-      text: `The advertised address of ${nameList(who)} is not on the allowlist. ${remedy}`,
+      text: `The advertised address of ${nameList(who)} is not on the allowlist. ${remedy} ${NAT_LIMIT} ${NAT_REMEDY}`,
       short: 'Behind a host port or NAT',
     }),
   },
   no_identity_rules: {
+    makesUnknown: 'members',
+    hiddenBy: [...FAULTS, 'cut_off'],
     level: 'warning',
     verdict: 'unsure',
     alert: alert('IsolationUnproven', 'info', '1h'),
@@ -473,6 +613,7 @@ const ROWS = {
     }),
   },
   no_fence: {
+    makesUnknown: 'coverage',
     scope: 'leader',
     level: 'warning',
     verdict: 'unsure',
@@ -495,6 +636,8 @@ const ROWS = {
     }),
   },
   still_looking: {
+    makesUnknown: 'members',
+    hiddenBy: [...FAULTS, 'cut_off'],
     level: 'note',
     verdict: 'no_merge_seen',
     alert: alert('IsolationUnproven', 'info', '1h'),
@@ -510,6 +653,8 @@ const ROWS = {
     }),
   },
   members_unproven: {
+    makesUnknown: 'members',
+    hiddenBy: [...FAULTS, 'cut_off'],
     level: 'note',
     verdict: 'no_merge_seen',
     alert: alert('IsolationUnproven', 'info', '1h'),
@@ -522,6 +667,7 @@ const ROWS = {
       ),
   },
   members_missing: {
+    hiddenBy: [...FAULTS, 'cut_off', ...DOUBTS],
     level: 'note',
     verdict: 'no_merge_seen',
     alert: alert('IsolationUnproven', 'info', '1h'),
@@ -530,6 +676,7 @@ const ROWS = {
     say: (facts: Among) => noMergeSeen(facts, `Expected, but not in the ring: ${nameList(facts.who)}.`),
   },
   instances_without_member: {
+    hiddenBy: [...FAULTS, 'cut_off', ...DOUBTS],
     level: 'note',
     verdict: 'no_merge_seen',
     alert: alert('IsolationUnproven', 'info', '1h'),
@@ -537,7 +684,14 @@ const ROWS = {
     remedy: "If they are permanently gone, forget them on the app's ring page.",
     say: (facts: Among) => noMergeSeen(facts, `Hash ring instances without a live member: ${nameList(facts.who)}.`),
   },
+  signal_unknown: {
+    level: 'note',
+    verdict: 'no_merge_seen',
+    summary: 'A signal is unknown, as while an app restarts.',
+    say: ({ ring, seen }: Unexplained) => ({ head: `No merge seen in ${ring}`, text: seen, short: 'No merge seen' }),
+  },
   pods_unreported: {
+    makesUnknown: 'coverage',
     scope: 'leader',
     level: 'note',
     verdict: 'no_merge_seen',
@@ -575,10 +729,11 @@ const ROWS = {
     }),
   },
   idle: {
+    hiddenBy: ['gossip_port_differs'],
     level: 'note',
     verdict: 'no_merge_seen',
     summary:
-      "The ring's apps on this node have never opened the gossip port, which is normal for Tempo's query-frontend. Their fences use the same stage as the rest of the ring.",
+      "The local apps have never opened the gossip port, as is normal for Tempo's query-frontend. Their fences follow the ring's stage.",
     say: ({
       ring,
       port,
@@ -606,7 +761,7 @@ const ROWS = {
     level: 'note',
     verdict: 'own',
     summary:
-      'All expected members are present, and every live member is confirmed as yours. This covers gossip and hash rings, not the app itself.',
+      'Every measured signal is good, and every live member is confirmed as yours. This covers gossip and hash rings, not the app itself.',
     say: ({ ring, alive, stage }: InRing<{ alive: number; stage: Stage }>) => ({
       head: `Gossip in ${ring} is ${healthyAt(stage)}`,
       text: '',
@@ -626,6 +781,7 @@ const ROWS = {
     say: (why: string) => `The GossipRing's spec was rejected, so the ring keeps its current settings: ${why}.`,
   },
   kernel_unsupported: {
+    makesBad: 'coverage',
     scope: 'leader',
     level: 'problem',
     alert: alert('RingStalled', 'warning', '15m'),
@@ -647,6 +803,7 @@ const ROWS = {
       `Someone manually lowered the ring to ${stage}. The manual change overrides the GossipRing's spec, the Helm values and auto. To undo it, run ringfence stage ${next} --fleet --ring ${shellWord(id)} in a gateway's pod.`,
   },
   stages_apart: {
+    explains: ['members', 'exchanges', 'stability', 'harm'],
     scope: 'leader',
     level: 'problem',
     alert: alert('StagesApart', 'critical', '2m'),
@@ -741,6 +898,7 @@ const ROWS = {
     say: (why: string) => why,
   },
   port_not_fenced: {
+    makesBad: 'coverage',
     level: 'problem',
     alert: alert('PortNotFenced', 'warning'),
     summary: 'Gossip uses an unfenced port, so rings can merge through it.',
@@ -751,6 +909,7 @@ const ROWS = {
     say: withFullStop,
   },
   certificate_problem: {
+    explains: ['members', 'exchanges', 'harm'],
     level: 'problem',
     alert: alert('CertificateProblem', 'warning'),
     summary: "A fence's certificate is unusable or expires within a day. Without one, its member is cut off.",
@@ -780,6 +939,7 @@ const ROWS = {
     say: (why: string) => `The gossip keys could not be reloaded, so the previous keys stay in use: ${why}.`,
   },
   app_label_differs: {
+    explains: ['members', 'exchanges', 'harm'],
     level: 'problem',
     alert: alert('AppLabelDiffers', 'warning'),
     summary: "The cluster label that an app sends does not match its fence's settings.",
@@ -788,6 +948,7 @@ const ROWS = {
     say: withFullStop,
   },
   join_vetoed: {
+    explains: ['members'],
     level: 'problem',
     alert: alert('JoinPending', 'warning'),
     summary: 'A join failed while one member had no fence yet. Retrying it might merge two rings.',
@@ -805,6 +966,7 @@ const ROWS = {
     },
   },
   join_needs_keys: {
+    explains: ['members'],
     level: 'problem',
     alert: alert('JoinPending', 'warning'),
     summary:
@@ -877,13 +1039,14 @@ const ROWS = {
     scope: 'leader',
     level: 'warning',
     summary:
-      "Some members are not on the allowlist. To avoid cutting them off, the fences allow any sender with the ring's cluster label.",
+      "To avoid cutting off members that are not on the allowlist, the fences allow any sender with the ring's cluster label.",
     remedy: "Add their addresses to the GossipRing's `spec.admit.cidrs`.",
     object: { reason: 'OutsideMembers' },
     say: (who: readonly string[]) =>
       `Any sender with this ring's cluster label is allowed, to avoid cutting off members that are not on the allowlist. Such members have been seen at ${nameList(who)}. A ring with the same name in another cluster could merge with this one. Add your members' addresses to spec.admit.cidrs. After this warning clears, remove any addresses that are no longer yours.`,
   },
   nat_limits_protection: {
+    hiddenBy: [...FAULTS, 'cut_off'],
     level: 'warning',
     summary: 'Members gossip through a host port or NAT, so the ring can only be partly protected.',
     remedy: NAT_REMEDY,
@@ -925,6 +1088,7 @@ const ROWS = {
     say: ({ agoMs, what }: { agoMs: number; what: string }) => `${what}. This ended ${spanText(agoMs)} ago.`,
   },
   kept_out: {
+    explains: ['harm'],
     level: 'warning',
     summary: 'An address on the allowlist sends unlabelled gossip, which enforce rejects.',
     remedy: 'If the sender is one of your members, give it a fence at stage label or higher.',
@@ -936,6 +1100,7 @@ const ROWS = {
       ),
   },
   admission_stale: {
+    explains: ['freshness'],
     level: 'warning',
     alert: alert('AdmissionStale', 'warning'),
     summary:
@@ -953,6 +1118,7 @@ const ROWS = {
       `${release} tried to connect to ${ring} in the same namespace, and was rejected. If they should be one ring, as in a migration between charts, add the annotation ringfence.dev/cluster=${shellWord(ring)} to the pod template of ${release}. Otherwise do nothing.`,
   },
   not_admitted: {
+    explains: ['harm'],
     level: 'warning',
     summary: 'Some peers are rejected only because neither DNS nor the pod list includes them.',
     remedy: 'If your own members keep being rejected, add them to `admit`.',
@@ -993,8 +1159,7 @@ const ROWS = {
   },
   marks_missing: {
     level: 'warning',
-    summary:
-      'Some gossip arrives without DSCP marks. While a fence is down, nftables needs them to detect reassigned addresses.',
+    summary: 'Some gossip lacks the DSCP marks that reveal reassigned addresses while a fence is down.',
     remedy:
       "Check the sender's fence: it may be missing, outdated, at observe or configured not to set DSCP. Also check whether the network resets DSCP (docs/design/hold.md).",
     say: ({ who, losses }: { who: string; losses: Names }, remedy: string) =>
@@ -1035,7 +1200,7 @@ const ROWS = {
     scope: 'check',
     level: 'warning',
     summary: 'It is unknown whether a cluster label or fences protect the ring.',
-    remedy: "See the finding's message for what could not be checked.",
+    remedy: 'The message says why.',
     say: withFullStop,
   },
 
@@ -1051,11 +1216,13 @@ const ROWS = {
       `The fence does not filter the app's connections to ports other than ${ports.join(', ')}. If peers are rejected as unlabelled and they gossip on another port, add that port to transparent.peerPorts.`,
   },
   inactive_partition_without_owner: {
+    hiddenBy: ['cut_off', 'several_rings'],
     level: 'note',
     say: (facts: UnownedFacts) =>
       `${unownedText(facts)}. That is normal for an inactive partition after a scale-down, but queries fail until the partition has been inactive for the app's lookback period.`,
   },
   hash_ring_unused: {
+    hiddenBy: [...FAULTS, 'cut_off', ...DOUBTS],
     level: 'note',
     say: (keys: Names) =>
       `No instance in the hash ring ${nameList(keys)} has a recent heartbeat. That is normal if the component that used this hash ring was turned off, or now uses another KV key.`,

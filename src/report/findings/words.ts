@@ -83,3 +83,13 @@ export function sum<Row>(rows: readonly Row[], countOf: (row: Row) => number): n
 export function portList(ports: readonly number[]): string {
   return `${ports.length === 1 ? 'port' : 'ports'} ${nameList(ports.map(String))}`;
 }
+
+/** Formats a wall-clock time as "2026-01-31T09:30:00Z". */
+export function isoSeconds(wallMs: number): string {
+  return new Date(wallMs).toISOString().replace(/\.\d+/, '');
+}
+
+/** Formats a wall-clock time as "2026-01-31 09:30:00 UTC". */
+export function utcText(wallMs: number): string {
+  return isoSeconds(wallMs).replace('T', ' ').replace('Z', ' UTC');
+}

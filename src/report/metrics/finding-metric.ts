@@ -2,7 +2,7 @@
  * The metric `ringfence_finding`. It has a series for each active finding. A finding at the level `note` is left out
  * unless it gives a verdict on the ring.
  */
-import { clusterRings } from '../../control/telemetry/gateway-state.ts';
+import { type ClusterRing, clusterRings, type GatewayState } from '../../control/telemetry/gateway-state.ts';
 import { type Finding, isNotable, oneOfEachCode, rowOf } from '../findings/finding.ts';
 import { type FindingSources, processFindings } from '../findings/of-process.ts';
 import { type Labels, type MetricHead, type MetricValue, one } from './metrics-page.ts';
@@ -23,23 +23,30 @@ export function seriesOf(findings: readonly Finding[], labels: Labels = {}): Met
  * nodes.
  */
 export function findingSeries(sources: FindingSources, scrapes: readonly (RingScrape | FenceScrape)[]): MetricValue[] {
-  const cluster = sources.gateway?.cluster();
-  const led = cluster !== undefined && 'isLeader' in cluster && cluster.isLeader ? clusterRings(sources.gateway) : [];
   return [
     ...seriesOf(processFindings(sources)),
     ...scrapes.flatMap((scrape) => {
       // If all apps are down, the fences' view of the ring is stale and must not raise an alert.
       const isStale = scrape.states.every(({ path }) => path.appUp() === false);
       const { findings } = scrape;
-      const labels = { ...('fence' in scrape && { fence: scrape.fence.config.name }), ring: scrape.id };
       const isCurrent = ({ code, headline }: Finding) => !isStale || headline === undefined || code === 'idle';
-      return seriesOf(findings.filter(isCurrent), labels);
+      return seriesOf(findings.filter(isCurrent), scrapeLabelsOf(scrape));
     }),
-    ...led.flatMap(({ id, findings = [] }) =>
+    ...ringsLedBy(sources.gateway).flatMap(({ id, findings = [] }) =>
       seriesOf(
         findings.filter((finding) => rowOf(finding).scope === 'leader'),
         { ring: id },
       ),
     ),
   ];
+}
+
+export function scrapeLabelsOf(scrape: RingScrape | FenceScrape): Labels {
+  return { ...('fence' in scrape && { fence: scrape.fence.config.name }), ring: scrape.id };
+}
+
+/** Returns the rings of the whole cluster if this gateway is the leader. */
+export function ringsLedBy(gateway: GatewayState | undefined): readonly ClusterRing[] {
+  const cluster = gateway?.cluster();
+  return cluster !== undefined && 'isLeader' in cluster && cluster.isLeader ? clusterRings(gateway) : [];
 }

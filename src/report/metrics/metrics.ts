@@ -4,16 +4,18 @@
  */
 
 import type { FenceState } from '../../control/fence/state.ts';
+import { Onsets } from '../../control/health/onsets.ts';
 import { createSingleFlight } from '../../control/probe/shared-answers.ts';
 import { mergeFences } from '../../control/ring/report.ts';
 import { ForeignLabelCounters } from '../../control/telemetry/foreign-labels.ts';
 import { readCounters } from '../../core/policy/counters.ts';
 import type { LastReload } from '../../inputs/config/reload.ts';
 import { ringIdOf } from '../../inputs/config/resolve.ts';
-import { type FindingSources, ringFindings } from '../findings/of-process.ts';
+import { type FindingSources, ringHealth } from '../findings/of-process.ts';
 import { FINDING_METRIC, findingSeries } from './finding-metric.ts';
 import { GATEWAY_METRICS } from './gateway-metrics.ts';
 import { addProcessMetrics, createPage, type Labels, type MetricsPage, type MetricValue } from './metrics-page.ts';
+import { SIGNAL_METRIC, signalSeries } from './signal-metric.ts';
 import { type FenceScrape, FOREIGN_LABEL_SERIES_MAX, METRICS, type RingScrape } from './table.ts';
 
 interface MeasuredProcess extends FindingSources {
@@ -38,6 +40,7 @@ export function createMetrics(state: MeasuredProcess, lastReload?: () => LastRel
   }
   if (gateway !== undefined) for (const metric of GATEWAY_METRICS) page.add(metric, () => metric.read(gateway));
   page.add(FINDING_METRIC, () => findings);
+  page.add(SIGNAL_METRIC, () => signalSeries(gateway, [...fences, ...rings]));
   addProcessMetrics(page, state.version, lastReload);
   const render = async (): Promise<string> => {
     if (gateway === undefined) fences = await scrapeFences(state, foreignLabels);
@@ -58,8 +61,7 @@ async function scrapeRings(state: MeasuredProcess): Promise<readonly RingScrape[
   const scrapes: RingScrape[] = [];
   for (const ring of state.rings.list()) {
     const report = await ring.report();
-    if (report !== undefined)
-      scrapes.push({ ...report, states: ring.fences, findings: ringFindings(ring, report, state) });
+    if (report !== undefined) scrapes.push({ ...report, states: ring.fences, ...ringHealth(ring, report, state) });
   }
   return scrapes;
 }
@@ -82,9 +84,11 @@ async function scrapeFences(
       id: ringIdOf(fence.config),
       counters: readCounters(fence.counterBuffers()),
       foreignLabels: labels.read(states, joined.nowMs),
+      // The metrics have no start times.
+      onsets: new Onsets(),
     };
-    const findings = ringFindings({ fences: states }, report, state);
-    scrapes.push({ ...report, findings, states, fence, counts: fence.path.counts() });
+    const health = ringHealth({ fences: states }, report, state);
+    scrapes.push({ ...report, ...health, states, fence, counts: fence.path.counts() });
   }
   return scrapes;
 }

@@ -18,7 +18,7 @@ import { type Counts, FORWARD_BUCKETS_SECONDS, type TrafficClass } from '../../c
 import { STAGES, type Stage } from '../../core/policy/stage.ts';
 import type { SourceStatus } from '../../inputs/discovery/resolver.ts';
 import type { OpenCounts } from '../../proxy/contract.ts';
-import type { Finding } from '../findings/finding.ts';
+import type { RingHealth } from '../findings/signals/assess.ts';
 import { classOccurs, reasonOccurs, stateOccurs, wouldRejectOccurs } from './expected-series.ts';
 import {
   countEach,
@@ -33,9 +33,8 @@ import {
 } from './metrics-page.ts';
 
 /** The data of one ring during a scrape, limited to this process's fences. */
-export interface RingScrape extends RingReport {
+export interface RingScrape extends RingReport, RingHealth {
   readonly states: readonly FenceState[];
-  readonly findings: readonly Finding[];
 }
 
 /** The data of a sidecar's fence during a scrape. The metrics treat it as a ring with only one fence. */

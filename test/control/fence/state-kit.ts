@@ -1,6 +1,7 @@
 /** A fence as the metrics and the admin API read it, for the tests of both. */
 
 import type { AdoptionEvidence, FenceState } from '../../../src/control/fence/state.ts';
+import type { Symptoms } from '../../../src/control/health/symptoms.ts';
 import { createRecentRejections } from '../../../src/control/telemetry/recent-rejections.ts';
 import { createAdmission, NO_ADMISSION_RULES } from '../../../src/core/policy/admission.ts';
 import { COUNTER_BYTES, type Counters, createCounters } from '../../../src/core/policy/counters.ts';
@@ -18,6 +19,7 @@ export interface StateChange {
   readonly rejections?: Partial<FenceState['rejections']>;
   readonly inspection?: Partial<FenceState['inspection']>;
   readonly tls?: FenceState['tls'];
+  readonly symptoms?: Partial<Symptoms>;
   readonly adoption?: {
     readonly machine?: Partial<Adoption['machine']>;
     readonly admission?: Partial<Adoption['admission']>;
@@ -52,6 +54,7 @@ export function changed(fence: FenceState, change: StateChange): FenceState {
     rejections: { ...fence.rejections, ...change.rejections },
     inspection: { ...fence.inspection, ...change.inspection },
     tls: change.tls ?? fence.tls,
+    symptoms: { read: () => ({ ...fence.symptoms.read(), ...change.symptoms }) },
     adoption: {
       rejoin: change.adoption?.rejoin ?? fence.adoption.rejoin,
       recheckFences: fence.adoption.recheckFences,
@@ -149,6 +152,7 @@ export function fenceState(change: StateChange = {}): { readonly fence: FenceSta
         removable: unknown,
       },
     },
+    symptoms: { read: () => ({ absent: [], failingPeers: [], failedJoins: [], blocked: [] }) },
     counterBuffers: () => [buffer],
   };
   return { fence: changed(fence, change), counters: createCounters(buffer) };

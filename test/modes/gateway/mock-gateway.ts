@@ -98,7 +98,14 @@ export function setUp(t: Test, written = '', kept = new AppNamings(), isCoordina
     return [...done];
   };
   const podIndex = createPodIndex({ warn: say } as unknown as Log, clock);
-  const view = createGatewayView({ node: 'node-1', gateway, podIndex, watches: [], cluster: () => ({ why: '' }) });
+  const view = createGatewayView({
+    leaderContactMs: () => undefined,
+    node: 'node-1',
+    gateway,
+    podIndex,
+    watches: [],
+    cluster: () => ({ why: '' }),
+  });
   const states = () => view.pods().map(({ name, state, why }) => `${name} ${state}${why ? `: ${why}` : ''}`);
   return { clock, gateway, fences, spaces, world, lines, after, done, podLists, states, kept, view };
 }

@@ -16,6 +16,7 @@ const FENCED = { ...PLAN, fences: [fenceState().fence.config] };
 
 const viewOf = (pods: readonly LocalPod[], problem?: string) =>
   createGatewayView({
+    leaderContactMs: () => undefined,
     node: 'node-1',
     gateway: { pods: () => pods, unfencedPorts: () => [] },
     podIndex: {

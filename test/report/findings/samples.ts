@@ -19,6 +19,7 @@ const two = ['ingester-1', 'ingester-2'];
 const keys = ['collectors/ring'];
 const since = '2026-01-31 09:30:00 UTC';
 const among = { ring, who: one, alive: 3 };
+const unexplained = { ring, who: one, seen: `${DETAIL}.`, since };
 const unowned = { ids: ['2'], keys: ['ingester-partitions'], pods: [], deadOwners: [] };
 const dead = { ring, who: one, keys, unknownKeys: [], request: undefined, otherPath: undefined };
 
@@ -28,6 +29,14 @@ const SAMPLES: { readonly [Code in FindingCode]: readonly FactsOf<Code>[] } = {
   foreign_instances: [{ ring, others: 'tempo.dev', who: two, keys }],
   wrong_address: [one, two].map((who) => ({ ring, who })),
   split: [{ ring, id: ring, here: two, apart: ['ingester-3'] }],
+  member_blocked: [unexplained],
+  exchanges_failing: [unexplained],
+  members_absent: [unexplained],
+  members_suspected: [unexplained],
+  gossip_unfenced: [unexplained],
+  sources_stale: [unexplained],
+  joiner_blocked: [unexplained],
+  signal_unknown: [unexplained],
   never_met: [{ ring, who: two }],
   node_silent: [{ ring, nodes: 1, silence: DETAIL }],
   gossip_past_fence: [

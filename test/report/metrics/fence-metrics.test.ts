@@ -10,6 +10,7 @@ import { createSnapshot, decide, type Facts } from '../../../src/core/policy/dec
 import { REJECT_REASONS } from '../../../src/core/policy/reason.ts';
 import type { FenceConfig } from '../../../src/inputs/config/resolve.ts';
 import { FINDING_METRIC } from '../../../src/report/metrics/finding-metric.ts';
+import { SIGNAL_METRIC } from '../../../src/report/metrics/signal-metric.ts';
 import { METRICS } from '../../../src/report/metrics/table.ts';
 import { configOf } from '../../control/fence/config-kit.ts';
 import { changed, fenceState } from '../../control/fence/state-kit.ts';
@@ -36,6 +37,7 @@ const DESIGN: Readonly<Record<string, readonly string[]>> = {
   members: ['fence', 'state'],
   members_belonging: ['fence', 'belongs'],
   finding: ['fence', 'ring', 'code'],
+  signal: ['fence', 'ring', 'signal', 'state'],
   merge_alarms: ['fence'],
   merge_warnings: ['fence'],
   merge_suspects: ['fence'],
@@ -112,7 +114,7 @@ t.test('the kernel path is there only with its setting', async (t) => {
 
 t.test('names and labels are those of the design', async (t) => {
   t.strictSame(
-    [...METRICS, FINDING_METRIC].map(({ name }) => name).sort(),
+    [...METRICS, FINDING_METRIC, SIGNAL_METRIC].map(({ name }) => name).sort(),
     Object.keys(DESIGN)
       .map((name) => `ringfence_${name}`)
       .sort(),

@@ -90,7 +90,7 @@ export function createLinuxEngine(): LinuxEngine {
 
 /** The events that a fence in the engine thread reports to the main thread. */
 export interface EngineFenceEvents
-  extends Pick<FenceContext, 'onRejection' | 'onLabelOverMtu' | 'onFailedDial' | 'onFault'> {
+  extends Pick<FenceContext, 'onRejection' | 'onLabelOverMtu' | 'onFailedDial' | 'onExchange' | 'onFault'> {
   onAbsence?(absence: Absence): void;
   onUnmarked?(addresses: readonly string[]): void;
   /** Reports the gossip key that the ring's members were seen to encrypt with. */
@@ -245,6 +245,9 @@ export class EngineFence {
         break;
       case 'unmarked':
         this.#events.onUnmarked?.(message.addresses);
+        break;
+      case 'exchange':
+        this.#events.onExchange?.(message.exchange);
         break;
       case 'failed_dial':
         this.#events.onFailedDial?.(message.dial);

@@ -11,6 +11,7 @@ import type {
   FailedDial,
   Fault,
   FenceRules,
+  FinishedExchange,
   LabelOverMtu,
   PayloadRules,
   Rejection,
@@ -79,6 +80,7 @@ export type FromFence =
   | { readonly type: 'unclear_peer'; readonly peer: UnclearPeer; readonly question: number }
   | { readonly type: 'rejection'; readonly rejection: Rejection }
   | { readonly type: 'failed_dial'; readonly dial: FailedDial }
+  | { readonly type: 'exchange'; readonly exchange: FinishedExchange }
   | { readonly type: 'label_over_mtu'; readonly datagram: LabelOverMtu }
   | { readonly type: 'absence'; readonly absence: Absence }
   | { readonly type: 'unmarked'; readonly addresses: readonly string[] }

@@ -36,8 +36,8 @@ import type { Loop } from './loop.ts';
 import { clockFrom, type FenceStart, FenceStatus, type FromFence, STATUS } from './messages.ts';
 import { type PacedReports, paceReports } from './paced-reports.ts';
 
-/** The rate limit on the failed dials that are reported to the main thread. */
-const FAILED_DIALS = { burst: 20, perSecond: 10 } as const;
+/** The rate limit on reports to the main thread. Failed dials and finished exchanges each have their own. */
+const CONNECTION_REPORTS = { burst: 20, perSecond: 10 } as const;
 
 /** The resources that all fences of the thread share. */
 export interface WorkerThread {
@@ -110,7 +110,8 @@ export function createWorkerFence(
     ask: (peer, question) => post({ type: 'unclear_peer', peer, question }),
     now,
   });
-  const failedDials = createTokenBucket(FAILED_DIALS.burst, FAILED_DIALS.perSecond);
+  const failedDials = createTokenBucket(CONNECTION_REPORTS.burst, CONNECTION_REPORTS.perSecond);
+  const exchanges = createTokenBucket(CONNECTION_REPORTS.burst, CONNECTION_REPORTS.perSecond);
   const publishWaiting = () => status.set(STATUS.waitingFrames, queue.waiting());
   const context: FenceContext = {
     name: start.name,
@@ -143,6 +144,9 @@ export function createWorkerFence(
     onLabelOverMtu: (datagram) => post({ type: 'label_over_mtu', datagram }),
     onFailedDial(dial) {
       if (failedDials.take(now())) post({ type: 'failed_dial', dial });
+    },
+    onExchange(exchange) {
+      if (exchanges.take(now())) post({ type: 'exchange', exchange });
     },
     onFault: (fault) => post({ type: 'fault', fault }),
   };

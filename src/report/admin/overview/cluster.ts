@@ -3,13 +3,22 @@
 import type { RingStep } from '../../../control/ring/next-step.ts';
 import { objectionKey } from '../../../control/ring/next-step.ts';
 import type { RingReport } from '../../../control/ring/report.ts';
-import type { ClusterRing, ClusterState } from '../../../control/telemetry/gateway-state.ts';
+import type { ClusterRing, ClusterState, ReportedSignal } from '../../../control/telemetry/gateway-state.ts';
 import { clusterRings, type GatewayState } from '../../../control/telemetry/gateway-state.ts';
 import { rowOf, verdictKindOf, worstFirst } from '../../findings/finding.ts';
 import { withoutFigures } from '../../findings/released.ts';
+import { withLeaderSignals } from '../../findings/signals/signal.ts';
 import { bounded, nameList, shortName } from '../../findings/words.ts';
 import { showFinding } from './findings.ts';
-import type { ClusterOverview, ClusterRow, ForeignTraffic, RingOverview, ShownFinding, Verdict } from './model.ts';
+import type {
+  ClusterOverview,
+  ClusterRow,
+  ForeignTraffic,
+  RingOverview,
+  ShownFinding,
+  ShownSignal,
+  Verdict,
+} from './model.ts';
 import type { JudgedRing } from './verdict.ts';
 
 const ROWS_MAX = 200;
@@ -25,14 +34,32 @@ const NO_KNOCKS: ForeignTraffic = { kind: 'none', head: '', text: '', short: '' 
  * newer, so it takes precedence if it is worse.
  */
 export function verdictOverCluster(own: Verdict, id: string, gateway: GatewayState | undefined): Verdict {
-  const ring = clusterRings(gateway).find((one) => one.id === id);
+  const ring = currentClusterRing(id, gateway);
   if (ring === undefined) return own;
-  // This node may have changed stage since the leader assessed the ring. If the leader found the ring healthy, that
-  // verdict applies only to the old stage, so discard it. If the leader found a problem, keep the verdict, because the
-  // problem may still exist.
-  if (ring.isOutdated && HEALTHY_KINDS.includes(ring.verdict.kind)) return own;
   // An idle fence, whose app does not gossip, knows nothing about its ring. So its verdict never takes precedence.
   return own.code !== 'idle' && worstFirst(own, ring.verdict) < 0 ? own : verdictOf(ring);
+}
+
+export function signalsOverCluster(
+  own: readonly ReportedSignal[],
+  id: string,
+  gateway: GatewayState | undefined,
+): readonly ShownSignal[] {
+  return withLeaderSignals(own, currentClusterRing(id, gateway)?.signals).map(showSignal);
+}
+
+/** Omits the fields that only the GossipRing has. */
+function showSignal({ name, state, text, peers, since, findings }: ShownSignal): ShownSignal {
+  return { name, state, text, peers, since, findings };
+}
+
+/**
+ * This node may have changed stage since the leader assessed the ring. If the leader found the ring healthy, that
+ * applies only to the old stage, so this returns undefined. If the leader found a problem, it may still exist.
+ */
+function currentClusterRing(id: string, gateway: GatewayState | undefined): ClusterRing | undefined {
+  const ring = clusterRings(gateway).find((one) => one.id === id);
+  return ring?.isOutdated && HEALTHY_KINDS.includes(ring.verdict.kind) ? undefined : ring;
 }
 
 export interface StepOverCluster extends RingStep {
@@ -100,7 +127,9 @@ export function clusterOverview(local: readonly RingOverview[], cluster: Cluster
 /** `ring` is the leader's view of a ring. `here` is this node's view of the same ring, if it has one. */
 function rowOfRing(ring: ClusterRing, here: RingOverview | undefined): ClusterRow {
   const { id, app, members, fenced, foreign, stage = null, goal = null, progress = null } = ring;
-  const row = { id, app, members, fenced, foreign, stage, goal, verdict: here?.verdict ?? verdictOf(ring), progress };
+  const verdict = here?.verdict ?? verdictOf(ring);
+  const signals = here?.signals ?? ring.signals?.map(showSignal);
+  const row = { id, app, members, fenced, foreign, stage, goal, verdict, signals, progress };
   if (!ring.isOutdated || here === undefined) return row;
   return { ...row, stage: here.ladder.stage, goal: null, progress: OUTDATED, isOutdated: true };
 }

@@ -101,6 +101,24 @@ export type Verdict = Answer<'own' | 'no_merge_seen' | 'unsure' | 'split' | 'mer
   readonly code?: string | undefined;
 };
 
+/**
+ * One of the measurements that decide whether a ring is healthy. docs/oncall/health.md describes them. A later
+ * Ringfence release may add names and states.
+ */
+export interface ShownSignal {
+  /** `members`, `exchanges`, `stability`, `harm`, `coverage` or `freshness`. */
+  readonly name: string;
+  /** `good`, `bad`, `unknown` or `not_measured`. A signal that is not measured affects no verdict. */
+  readonly state: string;
+  /** What was seen and between whom, or why the signal is not measured. Omitted while the signal is good. */
+  readonly text?: string | undefined;
+  /** The first of the peers involved. This and the next two fields are set while the signal is bad or unknown. */
+  readonly peers?: readonly string[] | undefined;
+  readonly since?: Time | undefined;
+  /** The codes of the findings that explain the signal. */
+  readonly findings?: readonly string[] | undefined;
+}
+
 /** docs/oncall/findings.md lists the codes. */
 export interface ShownFinding {
   readonly code: string;
@@ -145,6 +163,8 @@ export interface RingOverview {
   /** The ring's cluster label, truncated if it is long. */
   readonly cluster: string;
   readonly verdict: Verdict;
+  /** At a gateway, the signals cover all nodes. Earlier Ringfence releases omit this field. */
+  readonly signals?: readonly ShownSignal[] | undefined;
   readonly knocks: ForeignTraffic;
   readonly ladder: Ladder;
   /**
@@ -406,7 +426,7 @@ export interface ClusterOverview {
   readonly rings: Bounded<ClusterRow>;
 }
 
-export interface ClusterRow extends Pick<RingOverview, 'id' | 'verdict'> {
+export interface ClusterRow extends Pick<RingOverview, 'id' | 'verdict' | 'signals'> {
   readonly app: string;
   /**
    * `members` counts the ring's pods, `fenced` those with a fence, and `foreign` the foreign members that are alive in

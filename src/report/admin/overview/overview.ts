@@ -4,12 +4,18 @@ import type { FenceState } from '../../../control/fence/state.ts';
 import { countAlive } from '../../../control/ring/members.ts';
 import { escapeText } from '../../../core/protocol/codec/text.ts';
 import type { Endpoint } from '../../../proxy/contract.ts';
-import { processFindings, ringFindings, withCluster } from '../../findings/of-process.ts';
+import { processFindings, ringHealth, withCluster } from '../../findings/of-process.ts';
 import { type RingReading, readingOf } from '../../findings/reading.ts';
 import { shortName, some } from '../../findings/words.ts';
 import { time } from '../http.ts';
 import type { ProcessState } from '../state.ts';
-import { clusterOverview, ringsOverCluster, stepOverCluster, verdictOverCluster } from './cluster.ts';
+import {
+  clusterOverview,
+  ringsOverCluster,
+  signalsOverCluster,
+  stepOverCluster,
+  verdictOverCluster,
+} from './cluster.ts';
 import { aboutAbsences, aboutGateway, factsOf } from './fences.ts';
 import { aboutFindings } from './findings.ts';
 import { foreignTrafficOf } from './foreign-traffic.ts';
@@ -74,7 +80,7 @@ function ringOverview(
   const { gateway } = state;
   const ladder = rolloutOf(ring, stepOverCluster(ring, gateway), target);
   const knocked = foreignTrafficOf(ring);
-  const own = ringFindings({ fences }, ring, state);
+  const { findings: own, signals } = ringHealth({ fences }, ring, state);
   const verdict = verdictOverCluster(ringVerdict(own, ring, knocked.knocks), ring.id, gateway);
   // A gateway shows the findings about its process in a separate section.
   const findings = withCluster([...own, ...(gateway === undefined ? processFindings(state) : [])], ring.id, gateway);
@@ -84,6 +90,7 @@ function ringOverview(
     fences: fences.map(({ config }) => config.name),
     cluster: ring.cluster,
     verdict,
+    signals: signalsOverCluster(signals, ring.id, gateway),
     ...knocked,
     ladder,
     merge: mergeOf(ring, ladder.next, gateway),

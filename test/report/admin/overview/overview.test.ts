@@ -264,7 +264,12 @@ t.test('a ring that lacks listed members is not isolated, and is split if they r
     ],
     apart: [{ name: 'prod-\u001b3', address: '10.0.0.3' }, { address: '10.0.0.4' }],
   });
-  matches(t, await verdictOf(changed(half, { path: { appUp: () => false } })), /^own/, 'its own app is down');
+  matches(
+    t,
+    await verdictOf(changed(half, { path: { appUp: () => false } })),
+    /^no_merge_seen: .*not listening/,
+    'its own app is down',
+  );
   const blind = adminFence({ config: { cluster: 'loki', label: Buffer.from('loki') } });
   matches(t, await verdictOf(half, blind), /^split: tempo.prod is split/, 'it outranks a doubt');
   const gateway = gatewayState({ doubts: () => new Map([['tempo.prod', 'its members belong to several apps']]) });

@@ -1,0 +1,117 @@
+/** Connects the measurements of symptoms (control/health) to one fence. They send nothing, and feed no decision. */
+
+import { isAliveOrSuspect } from '../../core/gossip/members.ts';
+import { ringIdOf } from '../../inputs/config/resolve.ts';
+import type { FailedDial, FinishedExchange, Rejection } from '../../proxy/contract.ts';
+import { isAtForeignAddress } from '../adoption/readiness/ownership.ts';
+import { knowsMembers, whyUnreadable } from '../adoption/readiness/situation.ts';
+import { AbsentMembers, isExpectedToGossip } from '../health/absent-members.ts';
+import { type BlockedPeer, BlockedPeers, blockedPeerOf } from '../health/blocked-peers.ts';
+import { FailedExchanges } from '../health/failed-exchanges.ts';
+import { type FailedJoin, FailedJoins } from '../health/failed-joins.ts';
+import type { Symptoms } from '../health/symptoms.ts';
+import { missingAmong } from '../identity/missing-members.ts';
+import type { FenceAdoption } from './adoption.ts';
+import type { FenceParts } from './parts.ts';
+
+export class SymptomWatch {
+  readonly #fence: FenceParts;
+  readonly #adoption: FenceAdoption;
+  readonly #absent = new AbsentMembers();
+  readonly #exchanges = new FailedExchanges();
+  readonly #joins = new FailedJoins();
+  readonly #blocked = new BlockedPeers();
+  /** Whether the app knew no other alive member at the last scan. */
+  #isAlone = true;
+
+  constructor(fence: FenceParts, adoption: FenceAdoption) {
+    this.#fence = fence;
+    this.#adoption = adoption;
+  }
+
+  noteRejection(rejection: Rejection): void {
+    this.#blocked.record(rejection, this.#fence.context.admission().admits(rejection.peer.address));
+  }
+
+  noteFailedDial({ peer }: FailedDial): void {
+    if (this.#isAlone) this.#joins.record(peer.address, 'unreachable', this.#fence.context.now());
+  }
+
+  noteExchange(exchange: FinishedExchange): void {
+    const nowMs = this.#fence.context.now();
+    if (this.#isAlone) this.#joins.record(exchange.peer.address, exchange.result, nowMs);
+    else this.#exchanges.record(exchange, nowMs);
+  }
+
+  /** Call it every few seconds. It does nothing unless a connection has failed. */
+  tick(): void {
+    if (this.#exchanges.isEmpty()) return;
+    const { identity, evidence } = this.#adoption;
+    const others = new Set(evidence.evidence().flatMap((row) => (isAtForeignAddress(row) ? row.address : [])));
+    const isStaying = (address: string) => !this.#fence.env.podAt?.(address)?.isTerminating;
+    const members = identity.otherMembers().filter(({ address }) => !others.has(address) && isStaying(address));
+    this.#exchanges.update(members, this.#fence.context.now());
+  }
+
+  /** Call it whenever the fence scans its tables (scan-throttle.ts). */
+  scan(): void {
+    const situation = this.#adoption.evidence.situation();
+    const isAppUp = this.#fence.path.appUp() !== false;
+    this.#absent.update(isAppUp && knowsMembers(situation) ? this.#expectedButMissing() : [], situation.nowMs);
+    this.#isAlone = !situation.evidence.some(isAliveOrSuspect);
+    if (!this.#isAlone || !isAppUp) this.#joins.clear();
+  }
+
+  read(): Symptoms {
+    const nowMs = this.#fence.context.now();
+    return {
+      absent: this.#absent.all(),
+      failingPeers: this.#exchanges.failing(nowMs),
+      failedJoins: this.#failedJoins(nowMs),
+      blocked: this.#blockedPeers(nowMs),
+    };
+  }
+
+  #expectedButMissing(): ReturnType<typeof missingAmong> {
+    const { evidence } = this.#adoption;
+    return missingAmong(evidence.evidence()).filter(
+      (row) => !evidence.isSpare(row.address) && isExpectedToGossip(row, this.#fence.env.podAt?.(row.address)),
+    );
+  }
+
+  #failedJoins(nowMs: number): readonly FailedJoin[] {
+    const joins = this.#joins.lasting(nowMs);
+    const { gossip } = this.#fence.inspection;
+    if (joins.length === 0 || gossip === undefined) return [];
+    const { evidence, admission, own } = this.#adoption;
+    if (whyUnreadable(evidence.situation()) !== undefined) return [];
+    // The only member of a ring may dial its predecessor's address.
+    const hasMemberList = this.#fence.config.sources.length > 0;
+    if (hasMemberList && admission.answered() && this.#expectedButMissing().length === 0) return [];
+    const departed = new Set(gossip.members(nowMs).flatMap(({ state, address }) => (state === 'left' ? address : [])));
+    const unanswered = new Set(gossip.openJoins.all(nowMs).map(({ address }) => address));
+    return joins
+      .filter(({ address }) => !own.has(address) && !departed.has(address))
+      .filter(({ address, result }) => result !== 'completed' || unanswered.has(address));
+  }
+
+  #blockedPeers(nowMs: number): readonly BlockedPeer[] {
+    const { context, config, env, rejections } = this.#fence;
+    const { machine, evidence, own } = this.#adoption;
+    // Another stage rejects other frames.
+    const ongoing = this.#blocked.ongoing(nowMs).filter(({ lastMs }) => lastMs >= machine.sinceMs());
+    if (ongoing.length === 0) return [];
+    // If several members have had an address, the last row wins.
+    const sorted = evidence.evidence().toSorted((a, b) => Number(isAliveOrSuspect(a)) - Number(isAliveOrSuspect(b)));
+    const rows = new Map(sorted.map((row) => [row.address, row]));
+    const foreignSenders = rejections.foreignPeers(nowMs);
+    return ongoing.flatMap((series) => {
+      const { address } = series;
+      const pod = env.podAt?.(address);
+      if (own.has(address) || pod?.isTerminating) return [];
+      const seemsForeign = pod === undefined ? foreignSenders.has(address) : !pod.rings.includes(ringIdOf(config));
+      const isAllowed = context.admission().admits(address);
+      return blockedPeerOf(series, { row: rows.get(address), isAllowed, seemsForeign }) ?? [];
+    });
+  }
+}

@@ -1,0 +1,40 @@
+/** Measures how long each expected member has been missing from the app's member table. No I/O. */
+import type { Evidence } from '../adoption/readiness/evidence.ts';
+import type { AffectedPeer } from './affected-peer.ts';
+
+/** A member that restarts, or a DNS record that is out of date, causes a shorter absence than this. */
+export const ABSENT_AFTER_MS = 60_000;
+
+/** What the API server says about the pod at an address. */
+export interface PodPhase {
+  readonly isReady?: boolean;
+  readonly isTerminating?: boolean;
+}
+
+/** Whether an app should be gossiping at a listed address, because it is neither starting nor terminating. */
+export function isExpectedToGossip({ state, fence }: Evidence, pod: PodPhase | undefined): boolean {
+  if (pod?.isTerminating) return false;
+  // A member that has left stays listed until its pod or DNS record is removed.
+  if (state === 'left') return false;
+  const hasGossiped = fence?.outcome === 'fence' || (fence?.outcome === 'unknown' && fence.member !== undefined);
+  if (hasGossiped) return true;
+  if (pod !== undefined) return pod.isReady === true;
+  // A pod that is still pulling its images already has an address, and refuses connections to the admin port.
+  return state !== undefined || fence?.outcome !== 'none';
+}
+
+export class AbsentMembers {
+  #absent = new Map<string, AffectedPeer>();
+
+  /** `missing` holds the expected members that are not alive now. */
+  update(missing: readonly Pick<Evidence, 'name' | 'address'>[], nowMs: number): void {
+    const before = this.#absent;
+    this.#absent = new Map();
+    for (const { name, address } of missing)
+      this.#absent.set(address, { name, address, sinceMs: before.get(address)?.sinceMs ?? nowMs });
+  }
+
+  all(): readonly AffectedPeer[] {
+    return [...this.#absent.values()];
+  }
+}

@@ -1,0 +1,12 @@
+import type { AffectedPeer } from './affected-peer.ts';
+import type { BlockedPeer } from './blocked-peers.ts';
+import type { FailingPeer } from './failed-exchanges.ts';
+import type { FailedJoin } from './failed-joins.ts';
+
+/** The symptoms that one fence sees. Except for `absent`, they are listed only once they have lasted. */
+export interface Symptoms {
+  readonly absent: readonly AffectedPeer[];
+  readonly failingPeers: readonly FailingPeer[];
+  readonly failedJoins: readonly FailedJoin[];
+  readonly blocked: readonly BlockedPeer[];
+}

@@ -1,0 +1,57 @@
+/** Decides from the signals whether a ring is healthy. */
+import { wallTime } from '../../../base/process/clock.ts';
+import { isPresent } from '../../../control/ring/members.ts';
+import type { ReportedSignal } from '../../../control/telemetry/gateway-state.ts';
+import { type Finding, found, ranked } from '../finding.ts';
+import type { RingReading } from '../reading.ts';
+import { isoSeconds } from '../words.ts';
+import { unexplainedFinding, withFindings } from './explain.ts';
+import { measureMembers, measureStability } from './of-members.ts';
+import { measureCoverage, measureFreshness } from './of-setup.ts';
+import { measureExchanges, measureHarm } from './of-traffic.ts';
+import { isInDoubt, type Measurement, SIGNAL_NAMES, SIGNAL_PEERS_MAX, type SignalName } from './signal.ts';
+
+export interface RingHealth {
+  readonly signals: readonly ReportedSignal[];
+  /** Worst first. At least one has a headline, and the first such finding is the ring's verdict. */
+  readonly findings: readonly Finding[];
+}
+
+const MEASURES: Readonly<Record<SignalName, (reading: RingReading) => Measurement>> = {
+  members: measureMembers,
+  exchanges: measureExchanges,
+  stability: measureStability,
+  harm: measureHarm,
+  coverage: measureCoverage,
+  freshness: measureFreshness,
+};
+
+/** `detected` holds what the detectors of particular causes have found, ranked. */
+export function assessHealth(reading: RingReading, detected: readonly Finding[]): RingHealth {
+  const ring = reading.cluster;
+  const measured = SIGNAL_NAMES.map((name) => signalOf(name, reading, detected));
+  const unexplained = measured.flatMap((signal) => unexplainedFinding(ring, signal, detected) ?? []);
+  const isHealthy = !measured.some(isInDoubt);
+  const alive = reading.members.filter(isPresent).length;
+  return {
+    signals: measured.map((signal) => withFindings(signal, unexplained)),
+    findings: ranked([
+      ...detected,
+      ...unexplained,
+      isHealthy && found('isolated', { ring, alive, stage: reading.lowest.stage }),
+    ]),
+  };
+}
+
+function signalOf(
+  name: SignalName,
+  reading: RingReading,
+  detected: readonly Finding[],
+): ReportedSignal & { readonly name: SignalName } {
+  const { sinceMs, peers, ...measurement } = MEASURES[name](reading);
+  const shown = { name, ...measurement, ...(peers && { peers: peers.slice(0, SIGNAL_PEERS_MAX) }) };
+  const signal = { ...withFindings(shown, detected), name };
+  const seenSinceMs = reading.onsets.note(name, signal.state, reading.nowMs);
+  if (!isInDoubt(signal)) return signal;
+  return { ...signal, since: isoSeconds(wallTime(reading.clock, Math.min(sinceMs ?? seenSinceMs, seenSinceMs))) };
+}

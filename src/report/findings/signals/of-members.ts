@@ -1,0 +1,65 @@
+/** Measures the signals that come from the app's member table: `members` and `stability`. */
+import { ABSENT_AFTER_MS } from '../../../control/health/absent-members.ts';
+import type { AffectedPeer } from '../../../control/health/affected-peer.ts';
+import { isPresent } from '../../../control/ring/members.ts';
+import type { RingReading } from '../reading.ts';
+import { nameList } from '../words.ts';
+import { activeFences, describePeers, foreignNames, GOOD, seenBy, whyGossipUnread } from './observations.ts';
+import type { Measurement } from './signal.ts';
+
+/**
+ * A member keeps being suspected only if its last suspicion is this recent. `member_flapping` lasts longer, but a
+ * repair such as a stage change clears it.
+ */
+const SUSPECTED_WITHIN_MS = 30_000;
+
+export function measureMembers(reading: RingReading): Measurement {
+  const whyUnread = whyGossipUnread(reading);
+  if (whyUnread !== undefined) return { state: 'not_measured', text: whyUnread };
+  if (activeFences(reading).length === 0)
+    return { state: 'unknown', text: 'The app is not listening on its gossip port, so its member table is not known.' };
+  const foreign = foreignMembers(reading);
+  if (foreign.length > 0) {
+    const described = describePeers(reading, foreign);
+    const text = `The ring has members that are foreign or not on the allowlist: ${nameList(described.peers)}.`;
+    return { state: 'bad', text, ...described };
+  }
+  // `reading.missing` is newer than the last scan, and omits the members that advertise another address.
+  const missing = new Set(reading.missing.map(({ address }) => address));
+  const absent = seenBy(reading, ({ absent }) => absent).filter(({ address }) => missing.has(address));
+  const lasting = absent.filter(({ sinceMs }) => reading.nowMs - sinceMs >= ABSENT_AFTER_MS);
+  const reported = lasting.length > 0 ? lasting : absent;
+  if (reported.length === 0) return GOOD;
+  const described = describePeers(reading, reported);
+  const text = `Not alive in the member table of ${nameList(reported.map(({ app }) => app))}: ${nameList(described.peers)}.`;
+  return { state: lasting.length > 0 ? 'bad' : 'unknown', text, ...described };
+}
+
+/**
+ * Two rings without cluster labels or fences give no proof of a merge. So a member also counts if it has stayed off the
+ * allowlist for longer than DNS or the API server takes to list a new one, and nothing shows that it is ours.
+ */
+function foreignMembers({ members, warnings, nowMs }: RingReading): readonly AffectedPeer[] {
+  const unlisted = new Set(
+    warnings.flatMap(({ kind, name, sinceMs }) =>
+      kind === 'member' && nowMs - sinceMs >= ABSENT_AFTER_MS ? name : [],
+    ),
+  );
+  return members.filter(isPresent).flatMap(({ member, ownership, directEvidence }) => {
+    const seemsOurs = member.app || directEvidence?.hasRecentOwnLabel || directEvidence?.fence?.outcome === 'fence';
+    const isForeign = ownership.is === 'foreign' || (unlisted.has(member.name) && !seemsOurs);
+    return isForeign ? { name: member.name, address: member.address, sinceMs: member.firstSeenMs } : [];
+  });
+}
+
+export function measureStability(reading: RingReading): Measurement {
+  const whyUnread = whyGossipUnread(reading);
+  if (whyUnread !== undefined) return { state: 'not_measured', text: whyUnread };
+  const foreign = foreignNames(reading);
+  const suspected = activeFences(reading)
+    .flatMap(({ healthProblems }) => healthProblems.flapping)
+    .filter(({ name, lastMs }) => !foreign.has(name) && reading.nowMs - lastMs <= SUSPECTED_WITHIN_MS);
+  if (suspected.length === 0) return GOOD;
+  const described = describePeers(reading, suspected);
+  return { state: 'bad', text: `Other members keep marking ${nameList(described.peers)} as suspect.`, ...described };
+}

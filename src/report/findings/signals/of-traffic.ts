@@ -1,0 +1,72 @@
+/** Measures the signals that come from the traffic through the fences: `exchanges` and `harm`. */
+import { guardsOutbound } from '../../../control/fence/state.ts';
+import type { FailedJoin } from '../../../control/health/failed-joins.ts';
+import { REASON_SENTENCES } from '../../../core/policy/reason.ts';
+import { escapeText } from '../../../core/protocol/codec/text.ts';
+import { unreachableMembers } from '../of-reachability.ts';
+import type { RingReading } from '../reading.ts';
+import { nameList } from '../words.ts';
+import { describePeers, foreignNames, GOOD, seenBy, whyGossipUnread } from './observations.ts';
+import type { Measurement } from './signal.ts';
+
+/** Each text follows "The last attempt". */
+const RESULT_TEXTS: Readonly<Record<FailedJoin['result'], string>> = {
+  unreachable: 'could not connect',
+  stalled: 'connected, and then stalled',
+  reset: 'was reset by the peer',
+  closed: 'was closed by the peer without a response',
+  rejected: "was rejected by the app's own fence",
+  completed: 'got a response without a member list',
+};
+
+export function measureExchanges(reading: RingReading): Measurement {
+  const joins = seenBy(reading, ({ failedJoins }) => failedJoins);
+  const foreign = foreignNames(reading);
+  const unreachable = unreachableMembers(reading)
+    .filter(({ name }) => !foreign.has(name))
+    .map((one) => ({ ...one, app: escapeText(one.from), result: 'unreachable' as const }));
+  const established = seenBy(reading, ({ failingPeers }) => failingPeers)
+    .filter(({ name = '' }) => !foreign.has(name))
+    .map((one) => ({
+      ...one,
+      result: one.failure,
+    }));
+  const failing = joins.length > 0 ? joins : [...unreachable, ...established];
+  const [first] = failing;
+  if (first === undefined) {
+    const whyNot = whyGossipUnread(reading) ?? whyConnectionsUnseen(reading);
+    return whyNot === undefined ? GOOD : { state: 'not_measured', text: whyNot };
+  }
+  const described = describePeers(reading, failing);
+  const apps = nameList(failing.map(({ app }) => app).sort());
+  const peers = nameList(described.peers);
+  const what =
+    joins.length > 0
+      ? `${apps} tried to join ${peers}, and still knows no other member.`
+      : `Connections from ${apps} to ${peers} keep failing.`;
+  return { state: 'bad', text: `${what} The last attempt ${RESULT_TEXTS[first.result]}.`, ...described };
+}
+
+function whyConnectionsUnseen({ fences }: RingReading): string | undefined {
+  if (fences.every(({ config }) => !guardsOutbound(config)))
+    return "In listen mode, the fence does not see the app's connections.";
+  const usesKernelPath = fences.every(
+    ({ kernelPath }) => kernelPath !== undefined && kernelPath.whyClosed === undefined,
+  );
+  return usesKernelPath ? 'Most connections take the kernel path.' : undefined;
+}
+
+export function measureHarm(reading: RingReading): Measurement {
+  // An app that exits when its join is rejected is rarely running, so fences whose app is down count too.
+  const blocked = reading.fences.flatMap(({ config, symptoms, isIdle }) =>
+    isIdle ? [] : symptoms.blocked.map((one) => ({ ...one, fence: config.name })),
+  );
+  const members = blocked.filter(({ isMember }) => isMember);
+  const reported = members.length > 0 ? members : blocked;
+  const [first] = reported;
+  if (first === undefined) return GOOD;
+  const described = describePeers(reading, reported);
+  const fences = nameList(reported.map(({ fence }) => fence).sort());
+  const text = `Ringfence keeps rejecting gossip with ${nameList(described.peers)} at the fence ${fences} (${first.reason}). ${REASON_SENTENCES[first.reason]}`;
+  return { state: members.length > 0 ? 'bad' : 'unknown', text, ...described };
+}

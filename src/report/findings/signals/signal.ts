@@ -1,0 +1,67 @@
+/**
+ * The signals that decide whether a ring is healthy. Each measures a symptom, whatever its cause. Findings explain
+ * them. Their names and states are part of the API.
+ */
+import type { ReportedSignal } from '../../../control/telemetry/gateway-state.ts';
+
+export const SIGNAL_NAMES = ['members', 'exchanges', 'stability', 'harm', 'coverage', 'freshness'] as const;
+export type SignalName = (typeof SIGNAL_NAMES)[number];
+
+/** Worst first. `not_measured` means that the configuration does not allow the measurement, and affects no verdict. */
+export const SIGNAL_STATES = ['bad', 'unknown', 'good', 'not_measured'] as const;
+export type SignalState = (typeof SIGNAL_STATES)[number];
+
+/** The maximum number of peers that a signal lists. */
+export const SIGNAL_PEERS_MAX = 10;
+
+/** What a fence has seen of one signal. Its strings are escaped. */
+export interface Measurement {
+  readonly state: SignalState;
+  /** What was seen and between whom, or why the signal is not measured. Whole sentences. */
+  readonly text?: string;
+  readonly peers?: readonly string[];
+  /** When the symptom began, if that is known. */
+  readonly sinceMs?: number;
+}
+
+/** Whether the signal keeps its ring from being healthy. */
+export function isInDoubt({ state }: { readonly state: string }): boolean {
+  return state === 'bad' || state === 'unknown';
+}
+
+/** A lower rank is worse. A state from a later Ringfence release ranks as `unknown`. */
+export function stateRank({ state }: { readonly state: string }): number {
+  return SIGNAL_STATES.indexOf(SIGNAL_STATES.find((one) => one === state) ?? 'unknown');
+}
+
+/** Combines the signals that several fences or nodes report for one ring. The worst state of each signal wins. */
+export function combineSignals(reports: readonly (readonly ReportedSignal[])[]): ReportedSignal[] {
+  return SIGNAL_NAMES.flatMap((name) => {
+    const all = reports.flat().filter((signal) => signal.name === name);
+    const [first] = all.toSorted((a, b) => stateRank(a) - stateRank(b) || compareStart(a, b));
+    if (first === undefined || !isInDoubt(first)) return first ?? [];
+    const alike = all.filter(({ state }) => state === first.state);
+    const peers = new Set(alike.flatMap(({ peers = [] }) => peers));
+    const findings = new Set(alike.flatMap(({ findings = [] }) => findings));
+    return { ...first, peers: [...peers].sort().slice(0, SIGNAL_PEERS_MAX), findings: [...findings] };
+  });
+}
+
+/**
+ * Combines this node's signals with the leader's, which cover all nodes. The node's own are a few seconds newer, so
+ * they take precedence if they are worse.
+ */
+export function withLeaderSignals(
+  own: readonly ReportedSignal[],
+  ofLeader: readonly ReportedSignal[] | undefined,
+): readonly ReportedSignal[] {
+  if (ofLeader === undefined) return own;
+  return own.map((signal) => {
+    const overNodes = ofLeader.find(({ name }) => name === signal.name) ?? signal;
+    return isInDoubt(signal) && stateRank(signal) < stateRank(overNodes) ? signal : overNodes;
+  });
+}
+
+function compareStart({ since: a = '' }: ReportedSignal, { since: b = '' }: ReportedSignal): number {
+  return Date.parse(a) - Date.parse(b) || 0;
+}

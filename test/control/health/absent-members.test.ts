@@ -1,0 +1,31 @@
+import t from 'tap';
+import { AbsentMembers, isExpectedToGossip } from '../../../src/control/health/absent-members.ts';
+import { row } from '../adoption/readiness/evidence-rows.ts';
+
+t.test('starting and terminating members are not expected', async (t) => {
+  const unseen = row({ name: undefined, state: undefined, fence: { outcome: 'none', atMs: 1 } });
+  const dead = row({ state: 'dead', fence: { outcome: 'fence', stage: 'enforce', starting: false, atMs: 1 } });
+  t.notOk(isExpectedToGossip(unseen, {}), 'a pod that is not ready yet');
+  t.ok(isExpectedToGossip(unseen, { isReady: true }));
+  t.ok(isExpectedToGossip(dead, {}), 'a pod that has gossiped, and is no longer ready');
+  t.notOk(isExpectedToGossip(dead, { isReady: true, isTerminating: true }));
+  t.notOk(isExpectedToGossip({ ...dead, state: 'left' }, undefined));
+  t.notOk(isExpectedToGossip(unseen, undefined), 'an address in DNS where nothing runs yet');
+  t.ok(isExpectedToGossip({ ...unseen, state: 'dead' }, undefined));
+  t.ok(isExpectedToGossip({ ...unseen, fence: { outcome: 'unknown', problem: 'timeout', atMs: 1 } }, undefined));
+});
+
+t.test('an absence starts again after the member was back', async (t) => {
+  const absent = new AbsentMembers();
+  const [a, b] = [
+    { name: 'a', address: '10.0.0.1' },
+    { name: 'b', address: '10.0.0.2' },
+  ];
+  absent.update([a, b], 1);
+  absent.update([a], 2);
+  absent.update([a, b], 3);
+  t.strictSame(absent.all(), [
+    { ...a, sinceMs: 1 },
+    { ...b, sinceMs: 3 },
+  ]);
+});

@@ -1,0 +1,58 @@
+import t from 'tap';
+import {
+  type AddressKnowledge,
+  BlockedPeers,
+  blockedPeerOf,
+  type RejectionSeries,
+} from '../../../src/control/health/blocked-peers.ts';
+import type { Rejection } from '../../../src/proxy/contract.ts';
+import { row } from '../adoption/readiness/evidence-rows.ts';
+import { rejection } from '../telemetry/helpers.ts';
+
+const START_MS = 1_000_000;
+const JOIN = { direction: 'inbound', transport: 'native', kind: 'stream', reason: 'label_missing' } as const;
+const EVERY_5_S = Array.from({ length: 11 }, (_, i) => 5 * i);
+
+function ongoing(seconds: readonly number[], nowS: number, change: Partial<Rejection> = {}) {
+  const blocked = new BlockedPeers();
+  for (const second of seconds)
+    blocked.record({ ...rejection({}), ...JOIN, ...change, atMs: START_MS + second * 1_000 }, true);
+  return blocked.ongoing(START_MS + nowS * 1_000);
+}
+
+t.test('rejections count while they keep coming', async (t) => {
+  t.equal(ongoing(EVERY_5_S, 55).length, 1);
+  t.equal(ongoing(EVERY_5_S, 61).length, 0, 'frequent attempts have stopped');
+  t.equal(ongoing([0, 60], 125).length, 1, 'the next slow attempt is not overdue yet');
+  t.equal(ongoing([0, 10, 20, 30], 30).length, 0, 'too short');
+  t.equal(ongoing([0, 100], 100).length, 0, 'two incidents');
+});
+
+t.test('only real rejections of gossip from a verified sender count', async (t) => {
+  const counted = (change: Partial<Rejection>) => ongoing(EVERY_5_S, 50, change).length === 1;
+  t.notOk(counted({ wouldRejectAt: 'accept' }));
+  t.notOk(counted({ kind: 'packet' }), 'a datagram');
+  t.ok(counted({ kind: 'packet', transport: 'dskit' }), 'a packet over TCP');
+  t.notOk(counted({ reason: 'stream_unknown_type' }), 'a scraper');
+  t.notOk(counted({ reason: 'idle_timeout' }));
+});
+
+t.test('whose rejections they are', async (t) => {
+  const series = ongoing(EVERY_5_S, 50)[0] as RejectionSeries;
+  const isMember = (known: Partial<AddressKnowledge>, change: Partial<RejectionSeries> = {}) =>
+    blockedPeerOf({ ...series, ...change }, { row: undefined, isAllowed: true, seemsForeign: false, ...known })
+      ?.isMember;
+  const listed = row({ listed: true, state: undefined });
+  t.equal(isMember({ row: listed }), true, 'a listed address');
+  t.equal(isMember({ row: listed, seemsForeign: true }), false, 'a listed address with another label is unsure');
+  t.equal(isMember({}), false, 'a joiner inside a CIDR is unsure');
+  t.equal(isMember({}, { hasConnected: false }), undefined, 'it does not try to join');
+  t.equal(isMember({ seemsForeign: true }), undefined, 'another ring inside the CIDR');
+  t.equal(isMember({ isAllowed: false }), undefined, 'an address outside the allowlist');
+  const fence = { outcome: 'fence', stage: 'enforce', starting: false, atMs: series.lastMs } as const;
+  t.equal(isMember({ row: row({ listed: false, fence }), isAllowed: false }), true, 'it has a fence of this ring');
+  const alive = row({ listed: true, state: 'alive', changedMs: 0 });
+  t.equal(isMember({ row: alive }), true);
+  t.equal(isMember({ row: alive }, { attempts: 2 }), undefined, 'two incidents');
+  t.equal(isMember({ row: { ...alive, changedMs: series.lastMs + 1 } }), undefined, 'it has joined since');
+});

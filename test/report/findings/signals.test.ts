@@ -1,0 +1,139 @@
+/** The signals decide the verdict, at a sidecar and across nodes. */
+import t from 'tap';
+import type { FenceState } from '../../../src/control/fence/state.ts';
+import type { NodeFacts } from '../../../src/modes/leader/ring-facts.ts';
+import { UNREADY_AFTER_MS } from '../../../src/modes/leader/ring-signals.ts';
+import type { RingOverview } from '../../../src/report/admin/overview/model.ts';
+import { STALE_AFTER_MS } from '../../../src/report/findings/signals/of-setup.ts';
+import { SIGNAL_NAMES } from '../../../src/report/findings/signals/signal.ts';
+import { FINDING_CODES, FINDINGS } from '../../../src/report/findings/table.ts';
+import { createMetrics } from '../../../src/report/metrics/metrics.ts';
+import { changed, type StateChange } from '../../control/fence/state-kit.ts';
+import { matches } from '../../matches.ts';
+import { gatewayState } from '../admin/gateway-state.ts';
+import { processOf } from '../admin/helpers.ts';
+import { objectOf, overNodes, overviewAt, RING, SILENT, type Trouble, troubledFence } from './scenes.ts';
+
+const NOW_MS = troubledFence('enforce', []).context.now();
+const PEER = { name: 'prod-2', address: '10.0.0.2', sinceMs: NOW_MS - 60_000 };
+const GONE = { name: 'prod-9', address: '10.0.0.9' };
+const DNS = { kind: 'dns', name: 'ring.test', addresses: 3, problem: 'timeout' } as const;
+
+const absentFor = (ms: number): StateChange => ({
+  symptoms: { absent: [{ ...GONE, sinceMs: NOW_MS - ms }] },
+  adoption: { missing: () => [{ ...GONE, isApart: false }] },
+});
+const dnsFailingFor = (ms: number): StateChange => ({
+  adoption: { admission: { sources: () => [{ ...DNS, lastSuccessMs: NOW_MS - ms }] } },
+});
+const STALLS: StateChange = { symptoms: { failingPeers: [{ ...PEER, failure: 'stalled' }] } };
+const blocked = (isMember: boolean): StateChange => ({
+  symptoms: { blocked: [{ ...PEER, reason: 'label_missing', isMember }] },
+});
+
+const fenceWith = (change: StateChange, troubles: readonly Trouble[] = [], app = 0) =>
+  changed(troubledFence('enforce', troubles, app), change);
+const ringAt = async (fence: FenceState) => (await overviewAt(processOf(fence))).rings[0] as RingOverview;
+/** The signals that are not good, as "name state". */
+const notGood = ({ signals = [] }: Pick<RingOverview, 'signals'>) =>
+  signals.flatMap(({ name, state }) => (state === 'good' ? [] : `${name} ${state}`));
+
+t.test('a ring is healthy only if every signal is good', async (t) => {
+  const cases: readonly [StateChange, string, ...string[]][] = [
+    [{}, 'isolated'],
+    [absentFor(59_000), 'members_missing', 'members unknown'],
+    [absentFor(60_000), 'members_absent', 'members bad'],
+    [{ path: { appUp: () => false } }, 'signal_unknown', 'members unknown'],
+    [STALLS, 'exchanges_failing', 'exchanges bad'],
+    [{ symptoms: { failedJoins: [{ ...PEER, result: 'closed' }] } }, 'exchanges_failing', 'exchanges bad'],
+    [blocked(true), 'member_blocked', 'harm bad'],
+    [blocked(false), 'joiner_blocked', 'harm unknown'],
+    [{ path: { whyTaken: () => 'a mesh intercepts the port' } }, 'gossip_unfenced', 'coverage bad'],
+    [dnsFailingFor(STALE_AFTER_MS - 1), 'isolated'],
+    [dnsFailingFor(STALE_AFTER_MS), 'sources_stale', 'freshness bad'],
+  ];
+  for (const [change, ...expected] of cases) {
+    const ring = await ringAt(fenceWith(change));
+    t.strictSame([ring.verdict.code, ...notGood(ring)], expected);
+  }
+});
+
+t.test('a bad signal says what was seen, between whom, since when, and what to check', async (t) => {
+  const { verdict, signals } = await ringAt(fenceWith(STALLS));
+  matches(t, verdict, { kind: 'unsure', text: /from prod-0 to prod-2 \(10\.0\.0\.2\).*stalled.* UTC\. Check .*MTU/ });
+  matches(t, signals?.[1], { peers: ['prod-2 (10.0.0.2)'], since: /^\d{4}-.*Z$/, findings: ['exchanges_failing'] });
+});
+
+t.test('a signal that a finding explains stays bad, and gets no finding of its own', async (t) => {
+  const ring = await ringAt(fenceWith(STALLS, ['cut_off']));
+  t.strictSame(notGood(ring), ['exchanges bad', 'harm bad']);
+  t.strictSame(ring.signals?.[1]?.findings, ['cut_off']);
+  t.notOk(ring.findings?.some(({ code }) => code === 'exchanges_failing' || code === 'member_blocked'));
+});
+
+t.test('a signal that is not measured changes no verdict', async (t) => {
+  const ring = await ringAt(fenceWith({ adoption: { kernelPath: { state: () => ({ whyClosed: undefined }) } } }));
+  t.strictSame([ring.verdict.code, ...notGood(ring)], ['isolated', 'exchanges not_measured']);
+});
+
+t.test('a gateway that the leader no longer contacts is not healthy', async (t) => {
+  const codeAfter = async (ms: number) => {
+    const gateway = gatewayState({ leaderContactMs: () => NOW_MS - ms });
+    return (await overviewAt({ ...processOf(fenceWith({})), gateway })).verdict.code;
+  };
+  t.strictSame([await codeAfter(20_000), await codeAfter(STALE_AFTER_MS)], ['isolated', 'sources_stale']);
+});
+
+t.test("every gateway, the GossipRing and the leader's metrics show another node's bad signal", async (t) => {
+  const { object, gateways } = await overNodes([fenceWith({}), fenceWith(STALLS, [], 1)]);
+  t.strictSame([object.verdict, ...notGood(object)], ['Unsure', 'exchanges bad']);
+  for (const gateway of gateways) {
+    const overview = await overviewAt(gateway);
+    t.strictSame(notGood(overview.rings[0] ?? {}), ['exchanges bad']);
+    t.strictSame(notGood(overview.gateway?.cluster?.rings.rows[0] ?? {}), ['exchanges bad']);
+    const series: string[] = (await createMetrics(gateway).render()).match(/^ringfence_signal\{.*/gm) ?? [];
+    t.equal(series.length, SIGNAL_NAMES.length);
+    t.ok(series.includes(`ringfence_signal{ring="${RING}",signal="exchanges",state="bad"} 1`));
+  }
+});
+
+t.test('Ready turns false only for one of the first four signals, after a minute', async (t) => {
+  const readyAfter = async (change: StateChange, wallMs: number) => {
+    const { object, nodes } = await overNodes([fenceWith(change)]);
+    return objectOf(nodes, { before: object, wallMs }).conditions[0];
+  };
+  matches(t, await readyAfter(STALLS, UNREADY_AFTER_MS), { status: 'True' });
+  matches(t, await readyAfter(STALLS, UNREADY_AFTER_MS + 1), {
+    status: 'False',
+    reason: 'Unhealthy',
+    message: /prod-2/,
+  });
+  matches(t, await readyAfter(blocked(false), 600_000), { status: 'True' });
+  matches(t, await readyAfter(dnsFailingFor(STALE_AFTER_MS), 600_000), { status: 'True' });
+});
+
+t.test('beside an earlier release, only bad signals are known', async (t) => {
+  const { nodes } = await overNodes([fenceWith(STALLS), fenceWith({}, [], 1)]);
+  const [stalling, well] = nodes as [NodeFacts, NodeFacts];
+  const earlier = { ...well, report: well.report && { ...well.report, signals: undefined } };
+  const healthy = objectOf([well, earlier]);
+  t.strictSame(
+    [healthy.verdict, ...notGood(healthy)],
+    ['Isolated', ...SIGNAL_NAMES.map((name) => `${name} not_measured`)],
+  );
+  t.ok(notGood(objectOf([stalling, earlier])).includes('exchanges bad'));
+  t.strictSame(notGood(objectOf([well, SILENT])), ['freshness bad']);
+});
+
+t.test('only known findings hide others, and none hides itself', async (t) => {
+  const rowsByCode = new Map(Object.entries(FINDINGS));
+  const problemsUnder = (code: string, path: readonly string[]): string[] => {
+    const row = rowsByCode.get(code);
+    if (row === undefined || path.includes(code)) return [[...path, code].join(' < ')];
+    return (row.hiddenBy ?? []).flatMap((other) => problemsUnder(other, [...path, code]));
+  };
+  t.strictSame(
+    FINDING_CODES.flatMap((code) => problemsUnder(code, [])),
+    [],
+  );
+});
