@@ -115,6 +115,8 @@ const VALUES = z.strictObject({
   dashboard: z.strictObject({ enabled: z.boolean(), namespace: z.string(), labels, annotations: labels }),
   alerts: z.strictObject({
     enabled: z.boolean(),
+    // With --reuse-values, the values of an earlier release lack it.
+    set: z.enum(['full', 'short']).optional(),
     kind: z.enum(['ConfigMap', 'PrometheusRule']),
     namespace: z.string(),
     labels,

@@ -147,7 +147,8 @@ function explanationAt(url: string): string {
 }
 
 t.test("every alert's runbook_url leads to its explanation, which has its severity and delay", async (t) => {
-  for (const { alert, for: delay, labels, annotations } of parse(read('deploy/alerts.yaml')).groups[0].rules) {
+  const rules = ['alerts', 'alerts-short'].flatMap((name) => parse(read(`deploy/${name}.yaml`)).groups[0].rules);
+  for (const { alert, for: delay, labels, annotations } of rules) {
     if (alert === undefined) continue;
     const ownEntry = `### ${alert}\n\n${labels.severity}, after ${delay},`;
     const findingEntry = `\`${alert}\` \\(${labels.severity}, ${delay}\\)`;

@@ -22,7 +22,7 @@ import {
   withRing,
 } from './queries.ts';
 
-interface Alert {
+export interface Alert {
   readonly name: string;
   readonly severity: 'critical' | 'warning' | 'info';
   readonly expr: string;
@@ -37,7 +37,7 @@ const recordOf = (metric: RingGauge): string => `ring:${metric}:${RING_GAUGES[me
 const perRing: PerRing = (metric, matcher) =>
   matcher === undefined ? recordOf(metric) : `sum by (${RING}) (${select(recordOf(metric), matcher)})`;
 
-const THE_RING = '{{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}';
+export const THE_RING = '{{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}';
 const THE_TARGET = '{{ or $labels.pod $labels.instance }}{{ with $labels.node }} on {{ . }}{{ end }}';
 
 const safeSteps = NEXT_STAGES.map(
@@ -90,6 +90,16 @@ function ruleOf(code: FindingCode, unless: readonly FindingCode[] = []): Omit<Al
   const expr = [codesOfAlert(alert.name), ...(unless.length > 0 ? [unless] : [])].map(standing).join(' unless ');
   return { ...alert, expr };
 }
+
+export const DOWN_ALERT: Alert = {
+  name: 'RingfenceDown',
+  severity: 'critical',
+  expr: `${block(silent)}\nunless on (${TARGET}) ${block(webhooks)}`,
+  for: '2m',
+  summary: `Ringfence is not responding at ${THE_TARGET}.`,
+  description:
+    'If the process is down, its apps may be cut off from their rings or gossiping unprotected. Check its log, and restart it.',
+};
 
 // Commands never hold the ring's name: a pod's annotation can choose it, and people paste commands.
 const WRITTEN_ALERTS: readonly Alert[] = [
@@ -159,15 +169,7 @@ const WRITTEN_ALERTS: readonly Alert[] = [
     description:
       'Foreign members can join through a member that has no fence. Run `ringfence status --fleet` to find it. If every member has a fence, check that Prometheus scrapes them all.',
   },
-  {
-    name: 'RingfenceDown',
-    severity: 'critical',
-    expr: `${block(silent)}\nunless on (${TARGET}) ${block(webhooks)}`,
-    for: '2m',
-    summary: `Ringfence is not responding at ${THE_TARGET}.`,
-    description:
-      'If the process is down, its apps may be cut off from their rings or gossiping unprotected. Check its log, and restart it.',
-  },
+  DOWN_ALERT,
   {
     name: 'RingfenceWasAway',
     severity: 'warning',
@@ -234,7 +236,7 @@ const WRITTEN_ALERTS: readonly Alert[] = [
 ];
 
 /** The text of whichever of `codes` the alert is about. */
-function byCode(codes: readonly FindingCode[], key: 'summary' | 'remedy'): string {
+export function byCode(codes: readonly FindingCode[], key: 'summary' | 'remedy'): string {
   const cases = codes.map((code) => `{{ if eq $labels.code "${code}" }}${FINDINGS[code][key]}{{ end }}`);
   return codes.length === 1 ? codes.map((code) => FINDINGS[code][key]).join() : cases.join('');
 }
@@ -261,18 +263,23 @@ export function runbookOf({ name }: Pick<Alert, 'name'>): string {
   return `${FINDING_ALERTS.some((one) => one.name === name) ? 'findings' : 'alerts'}.md#${name.toLowerCase()}`;
 }
 
+/** `runbook` is a path below docs/oncall. */
+export function alertRule({ name, severity, summary, description, expr, for: lasts }: Alert, runbook: string): object {
+  return {
+    alert: name,
+    expr,
+    for: lasts,
+    labels: { severity },
+    annotations: { summary, description, runbook_url: `docs/oncall/${runbook}` },
+  };
+}
+
 /** One group, because its rules run in order: the alerts read what was just recorded. */
 export function ruleGroups(): object {
   const records = (Object.keys(RING_GAUGES) as RingGauge[]).map((metric) => ({
     record: recordOf(metric),
     expr: ringGauge(EVERYWHERE, metric),
   }));
-  const alerts = ALERTS.map(({ name, severity, summary, description, expr, for: lasts }) => ({
-    alert: name,
-    expr,
-    for: lasts,
-    labels: { severity },
-    annotations: { summary, description, runbook_url: `docs/oncall/${runbookOf({ name })}` },
-  }));
+  const alerts = ALERTS.map((alert) => alertRule(alert, runbookOf(alert)));
   return { groups: [{ name: 'ringfence', rules: [...records, ...alerts] }] };
 }

@@ -1,6 +1,9 @@
 /** The Grafana dashboard: what it asks, row by row. */
+
 import type { Dashboard, Panel, VariableModel } from '@grafana/schema';
 import type { VerdictKind } from '../../src/report/findings/row.ts';
+import { SIGNAL_NAMES, type SignalName } from '../../src/report/findings/signals/signal.ts';
+import { capitalised } from '../../src/report/findings/words.ts';
 import { counts, DATA_SOURCE, GREY, graph, layOut, question } from './panels.ts';
 import {
   aggregate,
@@ -8,6 +11,7 @@ import {
   codesOfVerdict,
   having,
   increaseFromFirst,
+  inState,
   NEXT_STAGES,
   type PerRing,
   RING,
@@ -30,6 +34,9 @@ const THE_RING = '{{cluster}} {{ring}}';
 const chosen = (metric: string): string => select(metric, SCOPE.cluster, SCOPE.ring);
 
 const FENCES = `sum by (${RING}) (${chosen('ringfence_fences')})`;
+
+/** Rings with a process of 0.2.0 or earlier. */
+const WITHOUT_SIGNALS = `group by (${RING}) (${chosen('ringfence_fences')} unless on (${TARGET}) ringfence_signal)`;
 
 const perRing: PerRing = (metric, matcher) => ringGauge(SCOPE, metric, matcher, RING);
 const gauge = (metric: RingGauge): string => ringGauge(SCOPE, metric);
@@ -54,7 +61,41 @@ function ofProcesses(expression: string): Record<string, string> {
   return { highest: `max(${ours})`, mean: `avg(${ours})` };
 }
 
+/** At observe, the same traffic is allowed, and counted as what accept would reject. */
+function unlistedInLastHour(metric: string, matcher: string): string {
+  const read = (selector: string) => `increase(${selector}[1h])`;
+  return aggregate('sum', RING, withRing(SCOPE, metric, `reason="peer_not_admitted"${matcher}`, read));
+}
+
+const UNLISTED_TRAFFIC = [
+  `${unlistedInLastHour('ringfence_would_reject_total', ', stage="accept"')} > 0`,
+  `${unlistedInLastHour('ringfence_rejected_total', '')} > 0`,
+].join('\nor ');
+
 const withVerdict = (verdict: VerdictKind): string => having(SCOPE, codesOfVerdict(verdict));
+
+const GOOD_WHEN: Readonly<Record<SignalName, string>> = {
+  members: "every listed member is alive in the app's member table, and no foreign one is",
+  exchanges: "the app's joins and its connections to live members complete",
+  stability: 'no member keeps being suspected',
+  harm: 'Ringfence does not keep blocking a member, or an allowlisted address that keeps trying to join',
+  coverage: 'no gossip bypasses a fence, except as configured',
+  freshness: 'DNS, the API server, the leader and the other nodes have responded recently',
+};
+
+const SIGNALS: readonly Panel[] = SIGNAL_NAMES.map((signal) =>
+  question({
+    title: capitalised(signal),
+    description: `Good when ${GOOD_WHEN[signal]}. \`ringfence status\` shows what a bad signal has seen.`,
+    legend: THE_RING,
+    answers: [
+      { text: 'Bad', color: 'red', when: inState(SCOPE, signal, 'bad') },
+      { text: 'Unknown', color: 'orange', when: `${inState(SCOPE, signal, 'unknown')} or ${unheard(SCOPE)}` },
+      { text: 'Good', color: 'green', when: `${inState(SCOPE, signal, 'good')} unless ${WITHOUT_SIGNALS}` },
+      { text: 'Not measured', color: GREY, when: FENCES },
+    ],
+  }),
+);
 
 const NOW: readonly Panel[] = [
   question({
@@ -87,10 +128,10 @@ const NOW: readonly Panel[] = [
   counts({
     title: 'Which clusters send foreign traffic?',
     description:
-      'The most frequent foreign cluster labels within memory.window (10 minutes by default), with the packets and connections counted since each first appeared. `ringfence status` also lists unlabelled senders.',
+      'The most frequent foreign cluster labels within memory.window (10 minutes by default), with the packets and connections counted since each first appeared. "(not on the allowlist)" counts the last hour\'s other traffic with such addresses, in both directions.',
     noValue: 'No foreign label',
     queries: {
-      [`{{label}} → ${THE_RING}`]: `topk(8, sum by (${RING}, label) (${chosen('ringfence_foreign_frames_total')}))`,
+      [`{{label}} → ${THE_RING}`]: `topk(8, sum by (${RING}, label) (${chosen('ringfence_foreign_frames_total')}))\nor label_replace(round(${UNLISTED_TRAFFIC}), "label", "(not on the allowlist)", "", "")`,
     },
   }),
   question({
@@ -262,6 +303,7 @@ export const DASHBOARD: Dashboard = {
     ],
   },
   panels: layOut({
+    Signals: SIGNALS,
     Now: NOW,
     'Rejections and merges': REJECTIONS,
     'Rings and their traffic': RINGS,

@@ -1,6 +1,8 @@
 /** PromQL that the alerts and the dashboard share. Each query fits sidecars, whose series name a fence, and gateways, whose series name a ring. */
+
 import { STAGES, type Stage } from '../../src/core/policy/stage.ts';
 import type { VerdictKind } from '../../src/report/findings/row.ts';
+import type { SignalName, SignalState } from '../../src/report/findings/signals/signal.ts';
 import { FINDING_CODES, FINDINGS, type FindingCode } from '../../src/report/findings/table.ts';
 
 /** The labels that identify a ring. `namespace` is not among them: it is that of the scraped pod, and the fences of a ring can be in several. */
@@ -96,6 +98,11 @@ export type PerRing = (metric: RingGauge, matcher?: string) => string;
 /** Rings in which one of these findings stands. */
 export function having({ cluster, ring }: Scope, codes: readonly FindingCode[], by = RING): string {
   return `max by (${by}) (${select('ringfence_finding', cluster, ring, `code=~"${codes.join('|')}"`)})`;
+}
+
+/** Rings in which a process reports the signal in this state. */
+export function inState({ cluster, ring }: Scope, signal: SignalName, state: SignalState): string {
+  return `max by (${RING}) (${select('ringfence_signal', cluster, ring, `signal="${signal}"`, `state="${state}"`)})`;
 }
 
 /** `idle` is left out, because an idle fence knows nothing about its ring. */

@@ -1,6 +1,8 @@
 /** The alerts that the table of findings gives. report/findings/surfaces.system.test.ts has generated rings; these are the findings that it does not generate. */
+
 import t from 'tap';
 import { ALERTS } from '../../scripts/monitoring/alerts.ts';
+import { SHORT_ALERTS } from '../../scripts/monitoring/short-alerts.ts';
 import { createWebhookMetrics } from '../../src/modes/webhook/metrics.ts';
 import { FINDING_CODES, FINDINGS } from '../../src/report/findings/table.ts';
 import { createMetrics } from '../../src/report/metrics/metrics.ts';
@@ -17,9 +19,10 @@ import { alertingFor, testRules } from './promtool.ts';
 const skip = requireTools(['promtool']);
 
 t.test('every headline that can mean trouble has an alert, and every alert is as its rows say', async (t) => {
+  const isInShortSet = (code: string) => SHORT_ALERTS.some(({ expr }) => new RegExp(`["|]${code}["|]`).test(expr));
   t.strictSame(
-    FINDING_CODES.filter((code) => FINDINGS[code].verdict && !FINDINGS[code].alert),
-    ['opted_out', 'no_gossip', 'idle', 'isolated'],
+    FINDING_CODES.filter((code) => FINDINGS[code].verdict && !FINDINGS[code].alert && !isInShortSet(code)),
+    ['signal_unknown', 'opted_out', 'no_gossip', 'idle', 'isolated'],
   );
   for (const { alert } of Object.values(FINDINGS))
     if (alert !== undefined)

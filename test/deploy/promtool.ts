@@ -16,8 +16,8 @@ export function promtool(t: Test, ...args: readonly string[]): void {
   t.equal(status, 0, `promtool ${args[0]} rules`, { output: stdout + stderr });
 }
 
-export function testRules(t: Test, tests: readonly object[]): void {
-  const folder = t.testdir({ 'tests.json': JSON.stringify({ rule_files: [RULE_FILE], tests }) });
+export function testRules(t: Test, tests: readonly object[], ruleFile = RULE_FILE): void {
+  const folder = t.testdir({ 'tests.json': JSON.stringify({ rule_files: [ruleFile], tests }) });
   promtool(t, 'test', 'rules', join(folder, 'tests.json'));
 }
 

@@ -138,7 +138,7 @@ export async function inputSeries(
   queries: string,
 ): Promise<object[]> {
   const names = new Set(queries.match(/ringfence_\w+/g));
-  if (setup.lacksFindings) names.delete('ringfence_finding');
+  if (setup.lacksFindings) for (const name of ['ringfence_finding', 'ringfence_signal']) names.delete(name);
   const wanted = new RegExp(`^(${[...names].join('|')})\\b`);
   const played = await play(scene, setup, cluster, minutes, wanted);
   return [...played].map(([series, values]) => ({

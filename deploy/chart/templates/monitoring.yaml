@@ -1,6 +1,7 @@
 {{- define "ringfence.alerts" -}}
 {{- $docs := .Values.alerts.docsUrl | default "docs" | trimSuffix "/" }}
-{{- .Files.Get "files/alerts.yaml" | replace "runbook_url: docs/" (printf "runbook_url: %s/" $docs) | trim }}
+{{- $file := ternary "files/alerts-short.yaml" "files/alerts.yaml" (eq (.Values.alerts.set | default "full") "short") }}
+{{- .Files.Get $file | replace "runbook_url: docs/" (printf "runbook_url: %s/" $docs) | trim }}
 {{- end }}
 
 {{- $labels := include "ringfence.labels" . | fromYaml }}

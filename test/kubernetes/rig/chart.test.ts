@@ -55,6 +55,8 @@ const deployed = (name: string): string => readFileSync(join(CHART, '..', name),
 t.test('by default the alerts are a ConfigMap with the rule file', { skip }, async (t) => {
   const { data } = renderChart({ alerts: { enabled: true } }).find('ConfigMap', 'ringfence-alerts');
   t.strictSame(data, { 'ringfence-alerts.yaml': deployed('alerts.yaml') });
+  const short = renderChart({ alerts: { enabled: true, set: 'short' } }).find('ConfigMap', 'ringfence-alerts');
+  t.strictSame(short.data, { 'ringfence-alerts.yaml': deployed('alerts-short.yaml') });
   t.throws(() => renderChart({ alerts: { docsUrl: 'wiki/ringfence' } }), /alerts\/docsUrl/);
 });
 

@@ -1,0 +1,130 @@
+# Rules for Prometheus, explained in docs/oncall/health.md. `npm run docs` writes them from scripts/monitoring.
+groups:
+  - name: ringfence-short
+    rules:
+      - alert: RingfenceMemberBlocked
+        expr: |-
+          (
+            max by (cluster, ring) (ringfence_signal{signal="harm", state="bad"})
+            or max by (cluster, ring) (ringfence_finding{code=~"cut_off|member_blocked"})
+          )
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: Ringfence is blocking a member of ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}.
+          description: Run `ringfence status` to see the member and the fix. The runbook shows how to turn off filtering.
+          runbook_url: docs/oncall/health.md#ringfencememberblocked
+      - alert: RingfenceForeignMembers
+        expr: |-
+          (
+            (
+              max by (cluster, ring) (ringfence_signal{signal="members", state="bad"})
+              or max by (cluster, ring) (ringfence_finding{code=~"merged|foreign_instances|wrong_address|split|never_met|members_absent"})
+            )
+            and max by (cluster, ring) (ringfence_finding{code=~"merged|foreign_instances|merge_suspected|outside_rules"})
+          )
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }} has members that are foreign or not on its allowlist.
+          description: Data may reach the wrong cluster. Run `ringfence status` to list the members. If they are yours, add them to `admit`. Otherwise separate the rings.
+          runbook_url: docs/oncall/health.md#ringfenceforeignmembers
+      - alert: RingfenceMembersMissing
+        expr: |-
+          (
+            max by (cluster, ring) (ringfence_signal{signal="members", state="bad"})
+            or max by (cluster, ring) (ringfence_finding{code=~"merged|foreign_instances|wrong_address|split|never_met|members_absent"})
+          )
+          unless (
+            (
+              max by (cluster, ring) (ringfence_signal{signal="members", state="bad"})
+              or max by (cluster, ring) (ringfence_finding{code=~"merged|foreign_instances|wrong_address|split|never_met|members_absent"})
+            )
+            and max by (cluster, ring) (ringfence_finding{code=~"merged|foreign_instances|merge_suspected|outside_rules"})
+          )
+          unless (
+            max by (cluster, ring) (ringfence_signal{signal="harm", state="bad"})
+            or max by (cluster, ring) (ringfence_finding{code=~"cut_off|member_blocked"})
+          )
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }} is split, or has lost members.
+          description: Run `ringfence status` to see which members are missing, and the cause if it is known.
+          runbook_url: docs/oncall/health.md#ringfencemembersmissing
+      - alert: RingfenceGossipDegraded
+        expr: |-
+          (
+            label_replace((
+              max by (cluster, ring) (ringfence_signal{signal="exchanges", state="bad"})
+              or max by (cluster, ring) (ringfence_finding{code=~"member_unreachable|udp_blocked|app_key_wrong|member_key_differs|exchanges_failing"})
+            ), "signal", "exchanges", "", "")
+            or label_replace((
+              max by (cluster, ring) (ringfence_signal{signal="stability", state="bad"})
+              or max by (cluster, ring) (ringfence_finding{code=~"member_flapping|members_suspected"})
+            ), "signal", "stability", "", "")
+          )
+          unless on (cluster, ring) (
+            max by (cluster, ring) (ringfence_signal{signal="members", state="bad"})
+            or max by (cluster, ring) (ringfence_finding{code=~"merged|foreign_instances|wrong_address|split|never_met|members_absent"})
+          )
+          unless on (cluster, ring) (
+            max by (cluster, ring) (ringfence_signal{signal="harm", state="bad"})
+            or max by (cluster, ring) (ringfence_finding{code=~"cut_off|member_blocked"})
+          )
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Gossip in ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }} is degraded: the signal {{ $labels.signal }} is bad."
+          description: Connections between members keep failing, or a member keeps being suspected. Run `ringfence status` to see which members are affected.
+          runbook_url: docs/oncall/health.md#ringfencegossipdegraded
+      - alert: RingfenceProtectionDegraded
+        expr: |-
+          (
+            label_replace((
+              max by (cluster, ring) (ringfence_signal{signal="coverage", state="bad"})
+              or max by (cluster, ring) (ringfence_finding{code=~"gossip_past_fence|gossip_port_differs|peer_port_not_fenced|gossip_unfenced|kernel_unsupported|port_not_fenced"})
+            ), "signal", "coverage", "", "")
+            or label_replace((
+              max by (cluster, ring) (ringfence_signal{signal="freshness", state="bad"})
+              or max by (cluster, ring) (ringfence_finding{code=~"node_silent|sources_stale"})
+            ), "signal", "freshness", "", "")
+          )
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The protection of ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }} is degraded: the signal {{ $labels.signal }} is bad."
+          description: Gossip bypasses a fence, or DNS, the API server or a gateway is not responding. Run `ringfence status` to see which.
+          runbook_url: docs/oncall/health.md#ringfenceprotectiondegraded
+      - alert: RingfenceNeedsAttention
+        expr: max by (cluster, ring, code) (ringfence_finding{code=~"wrong_instance_address|duplicate_instance_id|partition_without_owner|dead_instance|spec_refused|held_down|stages_apart|protection_reduced|gateway_pending|values_refused|pods_not_listed|config_refused|state_not_saved|webhook_certificate_expires|not_ready|certificate_problem|keys_wrong|keys_unreadable|app_label_differs|join_vetoed|join_needs_keys|joiner_blocked"})
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ with $labels.ring }}Ring {{ . }}{{ else }}Ringfence{{ end }}{{ with $labels.cluster }} in {{ . }}{{ end }}: {{ if eq $labels.code \"wrong_instance_address\" }}An instance registered a wrong address in a hash ring, such as 127.0.0.1, so requests to it fail.{{ end }}{{ if eq $labels.code \"duplicate_instance_id\" }}Several members use the same instance ID, and keep overwriting each other's hash ring entry.{{ end }}{{ if eq $labels.code \"partition_without_owner\" }}A partition in a partition ring has no live owner, so queries for recent data fail.{{ end }}{{ if eq $labels.code \"dead_instance\" }}A hash ring instance has no live member and no heartbeat. It can block writes and rollouts.{{ end }}{{ if eq $labels.code \"spec_refused\" }}The GossipRing's spec is invalid.{{ end }}{{ if eq $labels.code \"held_down\" }}Someone manually lowered the ring below its configured stage.{{ end }}{{ if eq $labels.code \"stages_apart\" }}The ring's fences are more than one stage apart, so they drop each other's gossip.{{ end }}{{ if eq $labels.code \"protection_reduced\" }}The ring has `stage: auto`. Ringfence lowered it to accept, because a member without a fence was cut off.{{ end }}{{ if eq $labels.code \"gateway_pending\" }}A node's gateway cannot be scheduled.{{ end }}{{ if eq $labels.code \"values_refused\" }}The gateways have not applied the new Helm values.{{ end }}{{ if eq $labels.code \"pods_not_listed\" }}The gateway has not received the pod list from the API server, so it runs no fences.{{ end }}{{ if eq $labels.code \"config_refused\" }}Reloading the configuration file failed, so the previous settings still apply.{{ end }}{{ if eq $labels.code \"state_not_saved\" }}The state file cannot be written, so a fence may restart at a different stage.{{ end }}{{ if eq $labels.code \"webhook_certificate_expires\" }}The webhook's certificate expires within a week. The API server cannot call the webhook after that.{{ end }}{{ if eq $labels.code \"not_ready\" }}A fence cannot forward gossip, cannot reach its app, or is bypassed.{{ end }}{{ if eq $labels.code \"certificate_problem\" }}A fence's certificate is unusable or expires within a day. Without one, its member is cut off.{{ end }}{{ if eq $labels.code \"keys_wrong\" }}A fence cannot decrypt its app's gossip, so the malformed-message filter, quarantine and merge detection do not work.{{ end }}{{ if eq $labels.code \"keys_unreadable\" }}A key file cannot be read, so the previous keys stay in use.{{ end }}{{ if eq $labels.code \"app_label_differs\" }}The cluster label that an app sends does not match its fence's settings.{{ end }}{{ if eq $labels.code \"join_vetoed\" }}A join failed while one member had no fence yet. Retrying it might merge two rings.{{ end }}{{ if eq $labels.code \"join_needs_keys\" }}A join between two members failed while one of them had no fence yet. The fence needs the gossip keys to retry it.{{ end }}{{ if eq $labels.code \"joiner_blocked\" }}An allowlisted address keeps being rejected.{{ end }}"
+          description: Run `ringfence status` for the details. {{ if eq $labels.code "wrong_instance_address" }}Set the app's instance_addr to the address of its pod or host, or correct its instance_interface_names.{{ end }}{{ if eq $labels.code "duplicate_instance_id" }}Check that they all belong to this cluster, and give each member its own instance ID (by default, its host name).{{ end }}{{ if eq $labels.code "partition_without_owner" }}Start the ingester or live-store that owns the partition, for example by scaling the StatefulSet back up.{{ end }}{{ if eq $labels.code "dead_instance" }}Restart its pod, or forget the instance with the command that `ringfence check` prints.{{ end }}{{ if eq $labels.code "spec_refused" }}Correct the spec.{{ end }}{{ if eq $labels.code "held_down" }}Advance it with `ringfence stage --fleet`, or configure the lower stage.{{ end }}{{ if eq $labels.code "stages_apart" }}Remove the stage annotations from the ring's pods, or turn off filtering with `ringfence stage observe --fleet --force`.{{ end }}{{ if eq $labels.code "protection_reduced" }}Give every member a fence. The ring then advances automatically.{{ end }}{{ if eq $labels.code "gateway_pending" }}Free up capacity on the node, or lower the chart's `resources.requests`.{{ end }}{{ if eq $labels.code "values_refused" }}If the values need a restart, wait for the rollout. Otherwise, correct them before a gateway restarts.{{ end }}{{ if eq $labels.code "pods_not_listed" }}Check the gateway's RBAC permissions and its connection to the API server.{{ end }}{{ if eq $labels.code "config_refused" }}Correct the file before the process restarts.{{ end }}{{ if eq $labels.code "state_not_saved" }}Make the directory of `stateFile` writable.{{ end }}{{ if eq $labels.code "webhook_certificate_expires" }}Renew the certificate. No restart is needed.{{ end }}{{ if eq $labels.code "not_ready" }}Check the app and the nftables rules.{{ end }}{{ if eq $labels.code "certificate_problem" }}Renew the certificate.{{ end }}{{ if eq $labels.code "keys_wrong" }}Use the ring's current key in both the app and `encryption.keyFiles`.{{ end }}{{ if eq $labels.code "keys_unreadable" }}Correct the file before the process restarts.{{ end }}{{ if eq $labels.code "app_label_differs" }}Correct `app.sends`, or the app's cluster label.{{ end }}{{ if eq $labels.code "join_vetoed" }}A member or hash ring instance seems foreign. If it is yours, add it to the allowlist. Otherwise, turn on quarantine, or forget the instance on the app's ring page.{{ end }}{{ if eq $labels.code "join_needs_keys" }}Give the fence the keys (encryption.keyFiles), or make the app join again.{{ end }}{{ if eq $labels.code "joiner_blocked" }}If it is your member, give it a fence with this ring's settings. Otherwise remove it from the allowlist, or correct its join addresses.{{ end }}
+          runbook_url: docs/oncall/health.md#ringfenceneedsattention
+      - alert: RingfenceDown
+        expr: |-
+          (
+            up == 0 and on (cluster, namespace, pod, job, instance) last_over_time(ringfence_build_info[1d])
+            or up{job=~"(.*/)?ringfence"} == 0
+            or up{container="ringfence"} == 0
+          )
+          unless on (cluster, namespace, pod, job, instance) (
+            last_over_time(ringfence_webhook_failures_total[1d])
+            or up{container="webhook"}
+          )
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: Ringfence is not responding at {{ or $labels.pod $labels.instance }}{{ with $labels.node }} on {{ . }}{{ end }}.
+          description: If the process is down, its apps may be cut off from their rings or gossiping unprotected. Check its log, and restart it.
+          runbook_url: docs/oncall/health.md#ringfencedown

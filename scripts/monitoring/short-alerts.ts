@@ -1,0 +1,91 @@
+/** The short set of alerts, which is built on the signals. A team should be able to own it, so it has at most eight. */
+import type { SignalName } from '../../src/report/findings/signals/signal.ts';
+import { FINDING_CODES, FINDINGS, type FindingCode } from '../../src/report/findings/table.ts';
+import { type Alert, alertRule, byCode, DOWN_ALERT, THE_RING } from './alerts.ts';
+import { block, EVERYWHERE, having, inState, RING } from './queries.ts';
+
+export const SHORT_ALERTS_MAX = 8;
+
+/** Rings in which the signal is bad. A fence of 0.2.0 exports no signals, but some of its findings show the same. */
+function bad(signal: SignalName): string {
+  const codes = FINDING_CODES.filter((code) => FINDINGS[code].makesBad === signal);
+  return block(`${inState(EVERYWHERE, signal, 'bad')}\nor ${having(EVERYWHERE, codes)}`);
+}
+
+/** Like `bad`, with one series for each bad signal, which has the label `signal`. */
+function eachBad(signals: readonly SignalName[]): string {
+  return block(signals.map((signal) => `label_replace(${bad(signal)}, "signal", "${signal}", "", "")`).join('\nor '));
+}
+
+/** Without cluster labels, a merge has no proof, so these count too while `members` is bad. */
+const MERGE_CODES: readonly FindingCode[] = ['merged', 'foreign_instances', 'merge_suspected', 'outside_rules'];
+const MERGED = block(`${bad('members')}\nand ${having(EVERYWHERE, MERGE_CODES)}`);
+
+/** The problems that make no signal bad. `api_server_lost` is left out, because `freshness` reports its effect. */
+const OTHER_CODES: readonly FindingCode[] = [
+  ...FINDING_CODES.filter((code) => {
+    const { level, makesBad, scope } = FINDINGS[code];
+    return level === 'problem' && makesBad === undefined && scope !== 'check' && code !== 'api_server_lost';
+  }),
+  'joiner_blocked',
+];
+
+export const SHORT_ALERTS: readonly Alert[] = [
+  {
+    name: 'RingfenceMemberBlocked',
+    severity: 'critical',
+    expr: bad('harm'),
+    for: '1m',
+    summary: `Ringfence is blocking a member of ring ${THE_RING}.`,
+    description: 'Run `ringfence status` to see the member and the fix. The runbook shows how to turn off filtering.',
+  },
+  {
+    name: 'RingfenceForeignMembers',
+    severity: 'critical',
+    expr: MERGED,
+    for: '1m',
+    summary: `Ring ${THE_RING} has members that are foreign or not on its allowlist.`,
+    description:
+      'Data may reach the wrong cluster. Run `ringfence status` to list the members. If they are yours, add them to `admit`. Otherwise separate the rings.',
+  },
+  {
+    name: 'RingfenceMembersMissing',
+    severity: 'critical',
+    expr: `${bad('members')}\nunless ${MERGED}\nunless ${bad('harm')}`,
+    for: '5m',
+    summary: `Ring ${THE_RING} is split, or has lost members.`,
+    description: 'Run `ringfence status` to see which members are missing, and the cause if it is known.',
+  },
+  {
+    name: 'RingfenceGossipDegraded',
+    severity: 'warning',
+    expr: `${eachBad(['exchanges', 'stability'])}\nunless on (${RING}) ${bad('members')}\nunless on (${RING}) ${bad('harm')}`,
+    for: '5m',
+    summary: `Gossip in ring ${THE_RING} is degraded: the signal {{ $labels.signal }} is bad.`,
+    description:
+      'Connections between members keep failing, or a member keeps being suspected. Run `ringfence status` to see which members are affected.',
+  },
+  {
+    name: 'RingfenceProtectionDegraded',
+    severity: 'warning',
+    expr: eachBad(['coverage', 'freshness']),
+    for: '5m',
+    summary: `The protection of ring ${THE_RING} is degraded: the signal {{ $labels.signal }} is bad.`,
+    description:
+      'Gossip bypasses a fence, or DNS, the API server or a gateway is not responding. Run `ringfence status` to see which.',
+  },
+  {
+    name: 'RingfenceNeedsAttention',
+    severity: 'warning',
+    expr: having(EVERYWHERE, OTHER_CODES, `${RING}, code`),
+    for: '15m',
+    summary: `{{ with $labels.ring }}Ring {{ . }}{{ else }}Ringfence{{ end }}{{ with $labels.cluster }} in {{ . }}{{ end }}: ${byCode(OTHER_CODES, 'summary')}`,
+    description: `Run \`ringfence status\` for the details. ${byCode(OTHER_CODES, 'remedy')}`,
+  },
+  DOWN_ALERT,
+];
+
+export function shortRuleGroups(): object {
+  const rules = SHORT_ALERTS.map((alert) => alertRule(alert, `health.md#${alert.name.toLowerCase()}`));
+  return { groups: [{ name: 'ringfence-short', rules }] };
+}

@@ -1,0 +1,109 @@
+/** promtool evaluates the short set of alerts and the signal panels. In each scene, only the named alerts fire. */
+
+import { readFileSync } from 'node:fs';
+import { resolve } from 'node:path';
+import t from 'tap';
+import { SHORT_ALERTS, SHORT_ALERTS_MAX } from '../../scripts/monitoring/short-alerts.ts';
+import { SIGNAL_NAMES, type SignalName } from '../../src/report/findings/signals/signal.ts';
+import { capitalised } from '../../src/report/findings/words.ts';
+import type { StateChange } from '../control/fence/state-kit.ts';
+import { mergedRing } from '../core/gossip/merged-ring.ts';
+import { requireTools } from '../lab/tools.ts';
+import { interpolate, panelOf } from './dashboard.ts';
+import { asOneGroup, promtool, testRules } from './promtool.ts';
+import { gossipOf, inputSeries, NOW_MS, type Scene, type Setup, seriesName } from './scenes.ts';
+
+const skip = requireTools(['promtool']);
+const RULE_FILE = resolve('deploy/alerts-short.yaml');
+const MINUTES = 16;
+
+const PEER = { name: 'a-4', address: '10.0.0.4', sinceMs: NOW_MS - 60_000 };
+const ABSENT: StateChange = {
+  symptoms: { absent: [PEER] },
+  adoption: { missing: () => [{ ...PEER, isApart: false }] },
+};
+const STALLED = { failingPeers: [{ ...PEER, failure: 'stalled' }] } as const;
+const blocked = (isMember: boolean) => ({ blocked: [{ ...PEER, reason: 'label_missing', isMember }] }) as const;
+
+interface Case extends Scene {
+  /** The alert's name after "Ringfence". */
+  readonly fires?: string;
+  /** The signal panels that do not show "Good". */
+  readonly shows?: Partial<Record<SignalName, string>>;
+}
+
+const CASES: Readonly<Record<string, Case>> = {
+  'a healthy ring': {},
+  'two unlabelled rings merge at observe': {
+    stages: ['observe', 'observe', 'observe'],
+    all: { inspection: { gossip: gossipOf([1, 2, 3, 9, 10]) } },
+    fires: 'ForeignMembers',
+    shows: { members: 'Bad' },
+  },
+  'a proven merge': {
+    third: { inspection: { gossip: mergedRing() } },
+    fires: 'ForeignMembers',
+    shows: { members: 'Bad' },
+  },
+  'a missing member': { third: ABSENT, fires: 'MembersMissing', shows: { members: 'Bad' } },
+  'a blocked member causes one alert': {
+    third: { ...ABSENT, symptoms: { absent: [PEER], ...STALLED, ...blocked(true) } },
+    fires: 'MemberBlocked',
+    shows: { members: 'Bad', exchanges: 'Bad', harm: 'Bad' },
+  },
+  'a blocked joiner inside a CIDR does not page': {
+    third: { symptoms: blocked(false) },
+    fires: 'NeedsAttention',
+    shows: { harm: 'Unknown' },
+  },
+  'stalled push/pulls': { third: { symptoms: STALLED }, fires: 'GossipDegraded', shows: { exchanges: 'Bad' } },
+  'a mesh takes the port': {
+    third: { path: { whyTaken: () => 'a mesh intercepts the port' } },
+    fires: 'ProtectionDegraded',
+    shows: { coverage: 'Bad' },
+  },
+  'an expired certificate': {
+    third: { tls: { notAfterMs: () => 1, problem: () => 'it has expired' } },
+    fires: 'NeedsAttention',
+  },
+  'a process is down': {
+    isDown: (minute) => minute > 2,
+    fires: 'Down',
+    shows: Object.fromEntries(SIGNAL_NAMES.map((name) => [name, 'Unknown'])),
+  },
+};
+
+async function testGroup(cluster: string, { fires, shows = {}, ...scene }: Case, setup: Setup) {
+  const eval_time = `${MINUTES}m`;
+  const panels = SIGNAL_NAMES.map((name) => {
+    const { expr, texts } = panelOf(capitalised(name));
+    const exp_samples = [{ labels: '{}', value: texts.indexOf(shows[name] ?? 'Good') }];
+    return { expr: `sum(${interpolate(expr, { cluster, ring: 'tempo' })})`, eval_time, exp_samples };
+  });
+  const alerts = {
+    expr: `group by (alertname) (ALERTS{cluster="${cluster}", alertstate="firing"})`,
+    eval_time,
+    exp_samples: fires ? [{ labels: seriesName('', { alertname: `Ringfence${fires}` }), value: 1 }] : [],
+  };
+  const queries = `${readFileSync(RULE_FILE, 'utf8')} ${panels[0]?.expr}`;
+  return {
+    input_series: await inputSeries(scene, setup, cluster, MINUTES, queries),
+    promql_expr_test: [alerts, ...panels],
+  };
+}
+
+t.test('the set is short, and each alert fires in a scene', async (t) => {
+  t.ok(SHORT_ALERTS.length <= SHORT_ALERTS_MAX);
+  const fired = new Set(Object.values(CASES).flatMap(({ fires }) => (fires ? `Ringfence${fires}` : [])));
+  t.strictSame([...fired].sort(), SHORT_ALERTS.map(({ name }) => name).sort());
+});
+
+t.test('the rule file is valid', { skip }, async (t) => promtool(t, 'check', 'rules', '--lint-fatal', RULE_FILE));
+
+for (const kind of ['sidecar', 'gateway'] as const) {
+  t.test(`${kind}s`, { skip }, async (t) => {
+    const setup = { kinds: [kind, kind], inKubernetes: true } as const;
+    const groups = await Promise.all(Object.entries(CASES).map(([name, scene]) => testGroup(name, scene, setup)));
+    testRules(t, [asOneGroup(groups)], RULE_FILE);
+  });
+}
