@@ -3,6 +3,7 @@
  * suspicion with a higher incarnation number is a new suspicion, and also shows that the member is still running.
  */
 import { BoundedTable } from './bounded.ts';
+import { NAME_MAX_CHARS } from './gossip.ts';
 import { isAliveOrSuspect, type Members, REAPED_MS } from './members.ts';
 
 /**
@@ -29,6 +30,11 @@ export interface FlappingMember {
    * identify the accuser.
    */
   readonly accusers: readonly string[];
+  /**
+   * Set if an accuser is not among the members that this fence knows. A fence removes another ring's members from
+   * gossip, but their accusations can still arrive through a member whose fence is at `observe`.
+   */
+  readonly hasUnknownAccuser?: true;
 }
 
 /**
@@ -47,6 +53,8 @@ interface Series {
   readonly address: string;
   readonly sinceMs: number;
   readonly accusers: Set<string>;
+  /** The last accuser that was not a known member at the time. */
+  unknownAccuser?: string;
   count: number;
   /** The incarnation number and the time of the last suspicion. */
   incarnation: number;
@@ -94,8 +102,9 @@ export class Suspicions {
       series.lastMs = atMs;
       this.#table.put(name, series, false);
     }
-    const isKnownAccuser = accuser !== undefined && this.#members.get(accuser) !== undefined;
-    if (isKnownAccuser && series.accusers.size < ACCUSERS_MAX) series.accusers.add(accuser);
+    if (accuser === undefined || accuser === '' || accuser.length > NAME_MAX_CHARS) return;
+    if (this.#members.get(accuser) === undefined) series.unknownAccuser = accuser;
+    else if (series.accusers.size < ACCUSERS_MAX) series.accusers.add(accuser);
   }
 
   flapping(nowMs: number): readonly FlappingMember[] {
@@ -116,7 +125,18 @@ export class Suspicions {
     const lastMs = isRefuted ? series.lastMs : series.previousMs;
     const isRepeated = count >= REPEATED_SUSPICIONS.count && lastMs - sinceMs >= REPEATED_SUSPICIONS.spanMs;
     if (!isRepeated || !(isAliveOrSuspect(member) || mayReturn)) return undefined;
-    return { name, address, port: member.port, count, sinceMs, lastMs, accusers: [...series.accusers].sort() };
+    const flapping = {
+      name,
+      address,
+      port: member.port,
+      count,
+      sinceMs,
+      lastMs,
+      accusers: [...series.accusers].sort(),
+    };
+    const { unknownAccuser } = series;
+    const hasUnknownAccuser = unknownAccuser !== undefined && this.#members.get(unknownAccuser) === undefined;
+    return hasUnknownAccuser ? { ...flapping, hasUnknownAccuser } : flapping;
   }
 }
 

@@ -39,7 +39,7 @@ function withoutMergeCause({ members }: RingReading, reports: readonly FlappingM
   if (reports.length === 0) return [];
   const others = members.filter(({ ownership }) => ownership.is === 'foreign' || ownership.is === 'outside');
   const otherNames = new Set(others.map(({ member }) => member.name));
-  const accused = reports.filter(({ accusers }) => accusers.some((accuser) => otherNames.has(accuser)));
+  const accused = reports.filter((one) => one.hasUnknownAccuser || one.accusers.some((name) => otherNames.has(name)));
   const accusedNames = new Set(accused.map(({ name }) => name));
   return reports.filter(({ name }) => !accusedNames.has(name));
 }

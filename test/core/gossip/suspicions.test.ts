@@ -19,7 +19,7 @@ function ring() {
       for (let i = 0; i < times; i++) {
         state.atMs += pauseMs;
         hear(suspect('slow', state.incarnation));
-        hear(suspect('slow', state.incarnation, 'unknown'));
+        hear(suspect('slow', state.incarnation));
         hear(alive('slow', '10.0.0.1', { Incarnation: ++state.incarnation }));
         hear(suspect('slow', state.incarnation - 1));
       }
@@ -39,6 +39,16 @@ t.test('a member is reported after three refuted suspicions, until they stop', a
     { name: 'slow', address: '10.0.0.1', port: 7946, count: 3, sinceMs, lastMs, accusers: ['accuser'] },
   ]);
   t.strictSame(flapping(REPEATED_SUSPICIONS.keptMs + 1), []);
+});
+
+t.test('an accuser counts as unknown until gossip lists it as a member', async (t) => {
+  const { flap, flapping, hear, state } = ring();
+  flap(3, 30_000);
+  hear(suspect('slow', state.incarnation, 'late'));
+  const accusers = () => flapping().map((one) => [one.accusers, one.hasUnknownAccuser]);
+  t.strictSame(accusers(), [[['accuser'], true]]);
+  hear(alive('late', '10.0.0.3'));
+  t.strictSame(accusers(), [[['accuser'], undefined]]);
 });
 
 t.test('one slow moment, and rare suspicions, are not reported', async (t) => {

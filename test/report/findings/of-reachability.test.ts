@@ -48,10 +48,10 @@ t.test('other rejections do not hide a flapping member', async (t) => {
 });
 
 t.test('suspicions by a member from outside the allowlist are not blamed on the network', async (t) => {
-  const isFlapping = async (accuserAddress: string): Promise<boolean> => {
+  const isFlapping = async (accuserAddress: string | undefined): Promise<boolean> => {
     const fence = fedFence();
     fence.hear(alive('slow', ADDRESS));
-    fence.hear(alive('accuser', accuserAddress));
+    if (accuserAddress !== undefined) fence.hear(alive('accuser', accuserAddress));
     for (let count = 1; count <= SUSPICIONS; count++) {
       fence.pass(10_000);
       fence.hear(suspect('slow', count, count === 1 ? 'accuser' : 'prod-1'));
@@ -63,4 +63,5 @@ t.test('suspicions by a member from outside the allowlist are not blamed on the 
   };
   t.equal(await isFlapping('10.0.1.2'), true);
   t.equal(await isFlapping('192.0.2.1'), false);
+  t.equal(await isFlapping(undefined), false, 'the fence has removed the accuser from gossip');
 });
