@@ -25,6 +25,7 @@ export class ReportWatch {
   readonly #stages = new Map<AppPod, Stage>();
   #gateways: readonly (SimulatedProcess | undefined)[] = [];
   #gatewaysUpSinceMs = 0;
+  #wereGatewaysUp = true;
   #isStopped = false;
 
   constructor(cluster: Cluster, round: SceneRound) {
@@ -72,7 +73,10 @@ export class ReportWatch {
     const { world } = this.#cluster;
     const processes = world.gateways.map(({ process }) => process);
     const haveRun = processes.every((process, index) => process?.isRunning && process === this.#gateways[index]);
-    if (!haveRun || !world.apiRoute.isUp) this.#gatewaysUpSinceMs = world.nowMs;
+    const areUp = haveRun && world.apiRoute.isUp;
+    // An outage ends between two samples, so it may have lasted until the first sample after it.
+    if (!areUp || !this.#wereGatewaysUp) this.#gatewaysUpSinceMs = world.nowMs;
+    this.#wereGatewaysUp = world.apiRoute.isUp && processes.every((process) => process?.isRunning);
     this.#gateways = processes;
   }
 
