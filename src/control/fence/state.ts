@@ -34,6 +34,7 @@ import type { VetoedJoin } from '../identity/join-retries.ts';
 import type { MissingMember } from '../identity/missing-members.ts';
 import type { Rejoined } from '../identity/rejoin.ts';
 import type { UnreachableMember } from '../identity/unreachable-members.ts';
+import type { GatewayState } from '../telemetry/gateway-state.ts';
 import type { RecentRejections } from '../telemetry/recent-rejections.ts';
 import type { OwnAddresses } from './own-addresses.ts';
 import type { UnusedPort } from './unused-port.ts';
@@ -45,6 +46,7 @@ export interface FenceState {
     readonly clock: Clock;
     readonly stateFile?: Pick<StateFile, 'problem'> | undefined;
     readonly pods?: PodDirectory;
+    readonly podAt?: GatewayState['podAt'];
     readonly foundRunning?: boolean;
     readonly podUid?: string;
     readonly podRecords?: KnownPods;

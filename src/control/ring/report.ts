@@ -25,6 +25,7 @@ import type { LabelCount } from '../telemetry/foreign-labels.ts';
 import { alarmKey, warningKey } from '../telemetry/log/ring-log.ts';
 import {
   disputedAmong,
+  isOwnPod,
   otherKeysOf,
   type Split,
   type SuspectInstance,
@@ -161,7 +162,7 @@ export async function mergeFences(ring: { readonly fences: readonly FenceState[]
     for (const address of foreignAddresses(fence, nowMs, records)) foreignPeers.add(address);
     const sighted = gossip?.foreignTuples(nowMs) ?? [];
     addForeignNames(foreignNames, sighted, reading);
-    for (const tuple of sighted) if (tuple.own) claims.set(tupleKey(tuple), tuple.label);
+    for (const tuple of sighted) if (tuple.own && !isOwnPod(fence, tuple)) claims.set(tupleKey(tuple), tuple.label);
     marks = mergeMarks([marks ?? [], marksOf(fence.adoption.evidence.situation()) ?? []].flat());
     await nextTurn();
   }

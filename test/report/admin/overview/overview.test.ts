@@ -194,6 +194,19 @@ for (const when of ['during the warm-up', 'after its cluster has heard of ours']
   });
 }
 
+t.test("a member that runs in one of the ring's pods is not disputed", async (t) => {
+  const verdictWith = (pod: { name: string; rings: string[] }) => {
+    const fence = fedFence({ stage: 'observe', settings: { admit: {} } });
+    fence.claim('new-0-0123abcd', '10.0.9.0');
+    fence.pass(1_500);
+    fence.hear(alive('new-0-0123abcd', '10.0.9.0'));
+    return verdictOf({ ...fence, env: { ...fence.env, podAt: () => pod } });
+  };
+  lacks(t, await verdictWith({ name: 'new-0', rings: ['tempo.prod'] }), /also lists/);
+  matches(t, await verdictWith({ name: 'new-1', rings: ['tempo.prod'] }), /also lists/);
+  matches(t, await verdictWith({ name: 'new-0', rings: ['tempo.dev'] }), /also lists/);
+});
+
 t.test('a knock makes a ring without rules no surer', async (t) => {
   const fence = fedFence({ stage: 'observe', settings: { admit: {} } });
   fence.hear(alive('new', '10.0.9.9'));
