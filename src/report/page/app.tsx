@@ -30,7 +30,7 @@ export function App(): VNode {
             <Cluster
               cluster={overview.gateway.cluster}
               bannerText={isLive ? overview.verdict.text : ''}
-              hasLocalRings={overview.rings.length > 0}
+              localRings={overview.rings.map(({ id }) => id)}
             />
           )}
           <Rings overview={overview} isLive={isLive} />

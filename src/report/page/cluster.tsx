@@ -3,6 +3,7 @@ import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import type { ClusterOverview, ClusterRow } from '../admin/overview/model.ts';
 import { type Column, Table } from './parts/table.tsx';
+import { briefText, detailText, needsAttention } from './signal-text.ts';
 
 interface ShownRow extends ClusterRow {
   readonly remarks: string;
@@ -15,26 +16,32 @@ const COLUMNS: readonly Column<ShownRow>[] = [
   { title: 'Stage', text: ({ stage, isOutdated }) => (isOutdated ? `${stage} on this node` : (stage ?? '')) },
   { title: 'Target stage', text: ({ goal }) => goal ?? '' },
   { title: 'Status', text: ({ verdict }) => verdict.short },
+  { title: 'Signals', text: ({ signals }) => briefText(signals) },
   { title: 'Details', text: ({ remarks }) => remarks, isProse: true },
 ];
 
-function remarksOf({ verdict, progress }: ClusterRow, bannerText: string): string {
+/** A ring on this node has its own section for the details of its signals. */
+function remarksOf({ verdict, progress, signals = [] }: ClusterRow, bannerText: string, isLocal: boolean): string {
   const isNews = verdict.kind !== 'own' && !bannerText.includes(verdict.text);
-  return [isNews ? verdict.text : [], progress ?? []].flat().join(' ');
+  const seen = isLocal ? [] : signals.filter(needsAttention).map((signal) => detailText(signal, verdict.text));
+  return [isNews && verdict.text, ...seen, progress].filter(Boolean).join(' ');
 }
 
 interface ClusterProps {
   readonly cluster: ClusterOverview;
   /** The text that the banner shows. Rows omit this text, so that it is not shown twice. */
   readonly bannerText: string;
-  /** Whether this node's rings are shown below the table. */
-  readonly hasLocalRings: boolean;
+  /** The IDs of this node's rings, which are shown below the table. */
+  readonly localRings: readonly string[];
 }
 
-export function Cluster({ cluster, bannerText, hasLocalRings }: ClusterProps): VNode {
+export function Cluster({ cluster, bannerText, localRings }: ClusterProps): VNode {
   const [query, setQuery] = useState('');
   if (cluster.leader === null) return <p class="cluster wrap soft">{cluster.note}</p>;
-  const rows = cluster.rings.rows.map((row) => ({ ...row, remarks: remarksOf(row, bannerText) }));
+  const rows = cluster.rings.rows.map((row) => ({
+    ...row,
+    remarks: remarksOf(row, bannerText, localRings.includes(row.id)),
+  }));
   return (
     <div class="cluster wrap">
       <Table
@@ -46,7 +53,7 @@ export function Cluster({ cluster, bannerText, hasLocalRings }: ClusterProps): V
         query={query}
         onQuery={setQuery}
       />
-      {hasLocalRings && <h2>On this node</h2>}
+      {localRings.length > 0 && <h2>On this node</h2>}
     </div>
   );
 }

@@ -3,6 +3,7 @@ import type { VNode } from 'preact';
 import type { RingOverview } from '../admin/overview/model.ts';
 import { nextActionOf } from './next-action.ts';
 import { Icon, VERDICT_ICONS } from './parts/icon.tsx';
+import { briefText, needsAttention } from './signal-text.ts';
 
 interface Column {
   readonly title: string;
@@ -16,6 +17,11 @@ const COLUMNS: readonly Column[] = [
     title: 'Status',
     text: ({ verdict }) => verdict.short,
     tone: ({ verdict }) => (['cut_off', 'merged', 'split'].includes(verdict.kind) ? 'foreign' : undefined),
+  },
+  {
+    title: 'Signals',
+    text: ({ signals }) => briefText(signals),
+    tone: ({ signals }) => (signals?.some(needsAttention) ? undefined : 'quiet'),
   },
   {
     title: 'Foreign traffic',

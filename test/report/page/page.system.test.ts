@@ -20,8 +20,9 @@ import { heldGateway, heldSidecar, serve } from '../admin/held.ts';
 import { processOf, processWith } from '../admin/helpers.ts';
 import { fedFence } from '../admin/overview/fed-fence.ts';
 import { fenceOf as addressScene } from '../findings/address-scenes.ts';
-import { troubledFence } from '../findings/scenes.ts';
-import { launch, type Visit, visit } from './browser.ts';
+import { overNodes, troubledFence } from '../findings/scenes.ts';
+import { fenceWithSymptoms } from '../findings/symptoms.ts';
+import { DESKTOP, launch, type Visit, visit } from './browser.ts';
 import { membersOf, proxyTo, runFences, TOKEN } from './fences.ts';
 
 const SIZE_MAX_BYTES = 60_000;
@@ -103,7 +104,7 @@ t.test('the table of rings has column heads and a next action for each ring', { 
   const { page, sees, commands, occurrences, audit } = await open(t, await serve(t, state));
   await sees('.ring-head', 'tempo.prod');
   const heads = await page.locator('.rings').getByRole('columnheader').allTextContents();
-  t.strictSame(heads, ['Ring', 'Status', 'Foreign traffic', 'Stage', 'Next action']);
+  t.strictSame(heads, ['Ring', 'Status', 'Signals', 'Foreign traffic', 'Stage', 'Next action']);
   const actions = await page.locator('.rings td:last-child').allTextContents();
   matches(t, actions, ['Advance to accept', /^Before enforce, wait about \d+ min$/, 'None']);
   t.equal(
@@ -120,6 +121,36 @@ t.test('the table of rings has column heads and a next action for each ring', { 
   await sees('#stages .lead', /wait about \d+ min/);
   t.strictSame(await commands(), [], 'no command while the step needs time');
   await audit('wait');
+});
+
+t.test('the signals are on the first screen, and their text stays text', { skip }, async (t) => {
+  const healthy = await open(t, await serve(t, processOf(fenceWithSymptoms(['kernelPath']))));
+  await healthy.sees('.signals', /exchanges: not measured\. Most connections take the kernel path/);
+  t.equal(await healthy.page.locator('.signals [data-state=good]').count(), 5);
+  await healthy.audit('signals-healthy');
+
+  const name = '<img src=x>';
+  const failingPeers = [{ name, address: '10.0.0.4', sinceMs: 0, failure: 'stalled' }] as const;
+  const fence = changed(fenceWithSymptoms(['blockedJoiner'], ['merged']), { symptoms: { failingPeers } });
+  const { page, sees, occurrences, audit } = await open(t, await serve(t, processOf(fence)));
+  await sees('.signals [data-state=bad]', /exchanges bad, began .* ago/);
+  await sees('.signals [data-state=unknown]', /harm unknown/);
+  await sees('.signals .seen', /members: .* foreign .* dev-0/);
+  await sees('main', `Connections from prod-0 to ${name}`);
+  t.strictSame([await occurrences('keep failing'), await page.locator('img').count()], [1, 0]);
+  const box = await page.locator('.signals').boundingBox();
+  t.ok(box !== null && box.y + box.height < DESKTOP.height);
+  await audit('signals-bad');
+});
+
+t.test('a gateway shows the signals of rings on other nodes', { skip }, async (t) => {
+  const { object } = await overNodes([fenceWithSymptoms(['stalls', 'staleDns'])]);
+  const { gateways } = await overNodes([fenceWithSymptoms([])], { others: [{ ...object, ring: 'loki.logs' }] });
+  const { sees, occurrences, audit } = await open(t, await serve(t, gateways[0] as (typeof gateways)[number]));
+  await sees('.cluster tr', /loki\.logs.*exchanges bad, freshness bad.*No recent response from DNS/);
+  await sees('.cluster tr', /tempo\.prod.*all 6 good/);
+  t.equal(await occurrences('keep failing'), 1);
+  await audit('signals-gateway');
 });
 
 t.test('a finding comes before the next stage', { skip }, async (t) => {

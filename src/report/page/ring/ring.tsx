@@ -1,6 +1,6 @@
 /**
- * The full view of one ring. It shows, in this order, the members, the rejected traffic, and whether it is safe to
- * advance.
+ * The full view of one ring. It shows, in this order, the signals, the members, the rejected traffic, and whether it is
+ * safe to advance.
  */
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
@@ -9,11 +9,13 @@ import { nextActionOf } from '../next-action.ts';
 import { FOREIGN_TRAFFIC_ICONS, Icon, VERDICT_ICONS } from '../parts/icon.tsx';
 import { Problems, Sentences } from '../parts/text.tsx';
 import { Ago } from '../parts/time.tsx';
+import { textBesideSignals } from '../signal-text.ts';
 import { Advance } from './advance.tsx';
 import { Figure } from './figure.tsx';
 import { ForeignTrafficSection } from './foreign-traffic.tsx';
 import { Stages, stageHeadingOf } from './ladder.tsx';
 import { Arrivals, Remedy } from './merge.tsx';
+import { Signals } from './signals.tsx';
 import { Members, Peers, UnknownPeers } from './tables.tsx';
 
 interface RingProps {
@@ -35,6 +37,7 @@ export function Ring({ ring, takesToken, isLive, isTrafficInBanner, hasDemoComma
   };
   return (
     <>
+      {ring.signals && <Signals signals={ring.signals} shown={textBesideSignals(ring)} />}
       <Shortcuts ring={ring} />
       <Problems problems={ring.problems} />
       <div class="ring wrap">

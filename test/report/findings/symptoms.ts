@@ -1,0 +1,37 @@
+/** Symptoms that no detector explains, for tests of the surfaces that show signals. */
+import type { FenceState } from '../../../src/control/fence/state.ts';
+import { STALE_AFTER_MS } from '../../../src/report/findings/signals/of-setup.ts';
+import { changed, type StateChange } from '../../control/fence/state-kit.ts';
+import { type Trouble, troubledFence } from './scenes.ts';
+
+const NOW_MS = troubledFence('enforce', []).context.now();
+const PEER = { name: 'prod-2', address: '10.0.0.2', sinceMs: NOW_MS - 60_000 };
+const GONE = { name: 'prod-9', address: '10.0.0.9' };
+const DNS = { kind: 'dns', name: 'ring.test', addresses: 3, problem: 'timeout' } as const;
+
+const SYMPTOMS = {
+  none: {},
+  absent: {
+    symptoms: { absent: [{ ...GONE, sinceMs: NOW_MS - 60_000 }] },
+    adoption: { missing: () => [{ ...GONE, isApart: false }] },
+  },
+  appDown: { path: { appUp: () => false } },
+  stalls: { symptoms: { failingPeers: [{ ...PEER, failure: 'stalled' }] } },
+  blockedMember: { symptoms: { blocked: [{ ...PEER, reason: 'label_missing', isMember: true }] } },
+  blockedJoiner: { symptoms: { blocked: [{ ...PEER, reason: 'label_missing', isMember: false }] } },
+  bypass: { path: { whyTaken: () => 'a mesh intercepts the port' } },
+  staleDns: { adoption: { admission: { sources: () => [{ ...DNS, lastSuccessMs: NOW_MS - STALE_AFTER_MS }] } } },
+  kernelPath: { adoption: { kernelPath: { state: () => ({ whyClosed: undefined }) } } },
+} satisfies Record<string, StateChange>;
+
+export type Symptom = keyof typeof SYMPTOMS;
+export const ALL_SYMPTOMS = Object.keys(SYMPTOMS) as Symptom[];
+
+export function fenceWithSymptoms(
+  symptoms: readonly Symptom[],
+  troubles: readonly Trouble[] = [],
+  app = 0,
+): FenceState {
+  const fence = troubledFence('enforce', troubles, app);
+  return symptoms.reduce((state: FenceState, symptom) => changed(state, SYMPTOMS[symptom]), fence);
+}
