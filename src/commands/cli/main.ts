@@ -175,9 +175,8 @@ async function gatewayCommand({ config, dryRun, remove, ...flags }: GatewayComma
 }
 
 async function statusCommand(flags: StatusFlags): Promise<number> {
-  const code = await (flags.fleet === true
-    ? (await import('./status/fleet.ts')).printFleet(flags)
-    : (await import('./status/status.ts')).printStatus(flags));
+  if (flags.fleet === true) return (await import('./status/fleet.ts')).printFleet(flags);
+  const code = await (await import('./status/status.ts')).printStatus(flags);
   return flags.exitCode === true ? (await import('./status/exit-code.ts')).askExitCode(flags) : code;
 }
 

@@ -6,6 +6,7 @@ import { denyWrite, tokenUsedBy, type WriteToken } from './auth.ts';
 import { type AdminRequest, type AdminResponse, failure, JSON_TYPE, json, REPORT_PATH, text } from './http.ts';
 import { MEMBERS_LIMIT, membersOf } from './members.ts';
 import { LISTENERS_MAX, LISTENERS_PER_CLIENT_MAX, type OverviewFeed } from './overview/feed.ts';
+import type { Overview } from './overview/model.ts';
 import { pageFile, wantsPage } from './page.ts';
 import { peersOf, rejectionsOf } from './peers.ts';
 import { rejoinRing } from './rejoin.ts';
@@ -182,8 +183,12 @@ function fromFeed(answer: (feed: OverviewFeed, request: AdminRequest) => ReturnT
     feed === undefined ? failure(404, 'this listener does not serve the overview') : answer(feed, request);
 }
 
-async function overview(feed: OverviewFeed): Promise<AdminResponse> {
-  return { status: 200, contentType: JSON_TYPE, body: `${await feed.json()}\n` };
+async function overview(feed: OverviewFeed, { query }: AdminRequest): Promise<AdminResponse> {
+  const body = await feed.json();
+  if (query.get('brief') !== 'true') return { status: 200, contentType: JSON_TYPE, body: `${body}\n` };
+  // `status --fleet` queries every fence of a ring, and the member tables would be most of each response.
+  const { rings } = JSON.parse(body) as Overview;
+  return json(200, { rings: rings.map(({ id, verdict, signals }) => ({ id, verdict, signals })) });
 }
 
 function events(feed: OverviewFeed, { remoteAddress }: AdminRequest): AdminResponse {

@@ -26,7 +26,7 @@ export function isOverview(value: unknown): value is Overview {
   return isAnswer(verdict) && Array.isArray(rings) && rings.every(isRing);
 }
 
-function isAnswer(value: unknown): boolean {
+export function isAnswer(value: unknown): boolean {
   return ['head', 'text', 'short'].every((key) => typeof fieldsOf(value)[key] === 'string');
 }
 

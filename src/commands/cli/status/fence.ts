@@ -11,6 +11,7 @@ import { isPodsSource } from '../../../report/findings/released.ts';
 import type { Level } from '../../../report/findings/row.ts';
 import { fieldsOf, listOf, textOf } from '../client/admin.ts';
 import { findingsAt, findingText } from '../client/findings.ts';
+import { signalFields } from '../client/signals.ts';
 import { belongingLines, readinessTone, stepLines } from './findings.ts';
 
 const NAME_WIDTH = 14;
@@ -32,6 +33,7 @@ export function fenceLines(fence: FenceStatus, { step, ring, verdict }: Context)
     row('cluster', `${fence.cluster}`),
     ...fence.notReady.map((reason) => row(fence.app.idle ? 'idle' : toned('bad', 'not ready'), `${reason}`)),
     ...belongingLines(ring, verdict, NAME_WIDTH),
+    ...signalFields(ring, NAME_WIDTH, { shown: [ring?.verdict.text, ...fence.notes].join(' '), isVerbose: true }),
     ...mergeLines(fence, true),
     ...noteLines('problem'),
     ...noteLines('warning'),

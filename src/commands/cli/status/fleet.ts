@@ -1,9 +1,10 @@
 /**
- * `ringfence status --fleet`: lists each ring's members, whether they belong to it, and the stages of their fences. On
- * a gateway, it also queries the other nodes.
+ * `ringfence status --fleet`: lists each ring's members, whether they belong to it, and the stages of their fences. It
+ * also queries the ring's other fences or gateways.
  */
 
 import { CliError, EXIT, oneLine } from '../../../base/process/exit.ts';
+import { groups } from '../../../base/process/group-by.ts';
 import { type Block, paragraph } from '../../../base/terminal/layout.ts';
 import { table } from '../../../base/terminal/table.ts';
 import { clipped, count, type Text, toned } from '../../../base/terminal/text.ts';
@@ -22,15 +23,21 @@ import {
   textOf,
   withRecheck,
 } from '../client/admin.ts';
+import { clusterRows, remoteRingLines } from '../client/cluster.ts';
 import { askOtherGateways, fencesOf, type GatewayFences } from '../client/other-gateways.ts';
 import { askOverview, belongsText, chosenRings, chosenVerdict, sentenceOf } from '../client/overview.ts';
+import { signalFields } from '../client/signals.ts';
+import { exitCodeOf } from './exit-code.ts';
 import { firstOf, NAME_MAX_CHARS, printReport, readinessTone, stepLines } from './findings.ts';
+import { overviewOfFleet, ringOfFleet } from './fleet-health.ts';
+import { printJson } from './json.ts';
 import type { StatusFlags } from './status.ts';
 import { awayLines, summaryParts } from './summary.ts';
 
 /** The maximum number of members, and of unresponsive nodes, in the summary. */
 const MEMBERS_MAX = 12;
 const MISSING_MAX = 3;
+const NAME_WIDTH = 8;
 
 /** If a fence last responded longer ago than this, the output shows the age of that response. */
 const FENCE_FRESH_MS = 5_000;
@@ -39,8 +46,8 @@ const HEADS = ['NAME', 'ADDRESS', 'STATE', 'BELONGS', 'FENCE', 'PINGS', 'SENT LA
 const KEYS = ['NAME', 'STATE', 'BELONGS', 'FENCE'];
 
 /**
- * Rejects with a CliError if the admin API does not respond, if no fence has the name given with `--fence`, or if the
- * fence's Ringfence release does not serve /api/v1/adoption.
+ * Resolves with the exit code. Rejects with a CliError if the admin API does not respond, if no fence has the name
+ * given with `--fence`, or if the fence's Ringfence release does not serve /api/v1/adoption.
  */
 export async function printFleet(flags: StatusFlags): Promise<number> {
   const { admin, token, fence: only, ring } = flags;
@@ -56,19 +63,31 @@ export async function printFleet(flags: StatusFlags): Promise<number> {
       ring,
       all.map(({ cluster }) => cluster),
     );
-  if (flags.json === true) {
-    process.stdout.write(`${JSON.stringify({ ...answer, fences }, null, 2)}\n`);
-    return EXIT.ok;
-  }
-  const overview = await askOverview(admin, token);
+  const local = await askOverview(admin, token);
+  // At a gateway, the leader has already combined the signals.
+  const { combined: overview, missing } =
+    local === undefined || answer['node'] !== undefined
+      ? { combined: local, missing: [] }
+      : await overviewOfFleet(local, fences, admin);
   const verdict = chosenVerdict(overview, flags);
-  printReport(
-    verdict,
-    flags.verbose === true || verdict === undefined
-      ? fences.map((fence) => fleetLines(fence))
-      : [awayLines(overview?.away, Date.now()), ...fleetSummary(chosenRings(overview, flags), verdict)],
-  );
-  return EXIT.ok;
+  if (flags.json === true) {
+    printJson({ ...answer, fences, ...(missing.length > 0 && { unresponsive: missing }) }, overview, flags);
+  } else if (flags.verbose === true || verdict === undefined) {
+    const parts = fences.map((fence) => {
+      const [judged] = chosenRings(overview, { fence: String(fence['name']) });
+      return fleetLines(fence, signalFields(judged, NAME_WIDTH, { shown: verdict?.text ?? '', isVerbose: true }));
+    });
+    printReport(verdict, [missingLines(missing, missing.length), ...parts]);
+  } else {
+    const head = [...missingLines(missing, MISSING_MAX), ...awayLines(overview?.away, Date.now())];
+    printReport(verdict, [head, ...fleetSummary(chosenRings(overview, flags), verdict)]);
+  }
+  return flags.exitCode === true ? exitCodeOf(overview, flags, { isIncomplete: missing.length > 0 }) : EXIT.ok;
+}
+
+function missingLines(missing: readonly string[], max: number): Block[] {
+  const lines = missing.map((line) => toned('warn', line));
+  return firstOf(lines, max, (more) => `and ${more} more; see --verbose`);
 }
 
 function fleetSummary(rings: readonly RingOverview[], verdict: Verdict | undefined): Block[][] {
@@ -81,45 +100,56 @@ function fleetSummary(rings: readonly RingOverview[], verdict: Verdict | undefin
 }
 
 /** Prints the rings of all gateways. Each ring appears once, because its fences know the same members. */
-async function printRings({ ring, token, verbose }: StatusFlags, here: GatewayFences, node: unknown): Promise<number> {
+async function printRings(flags: StatusFlags, here: GatewayFences, node: unknown): Promise<number> {
+  const { ring, token, verbose } = flags;
   const { answered, missing } = await askOtherGateways(here.admin, node);
   const all = fencesOf([here, ...answered]);
   const rings = [...new Set(all.map(({ fence }) => String(fence['cluster'])))].sort();
-  if (ring !== undefined && !rings.includes(ring)) throw noSuchRing(ring, rings, missing);
   const overviews = new Map<string, Overview | undefined>();
   const asked: AskedRing[] = [];
-  for (const name of ring === undefined ? rings : [ring]) {
+  for (const name of rings.filter((one) => ring === undefined || one === ring)) {
     const ours = all
       .filter(({ fence }) => fence['cluster'] === name)
       .map(({ gateway, fence }) => ({
         admin: gateway.admin,
         token: gateway === here ? token : undefined,
         path: withRecheck(adoptionPath(String(fence['name']))),
+        fence: String(fence['name']),
       }));
     asked.push(await askRing(name, ours, overviews));
   }
+  const overview = overviews.get(here.admin) ?? (await askOverview(here.admin, token));
+  // The leader may know rings whose gateways this command cannot reach.
+  const unreached = clusterRows(overview, ring).filter(({ id }) => !rings.includes(id));
+  if (ring !== undefined && asked.length + unreached.length === 0) throw noSuchRing(ring, rings, missing);
   asked.sort((a, b) => Number(isBroken(b.judged?.verdict.kind ?? '')) - Number(isBroken(a.judged?.verdict.kind ?? '')));
   const figures = `${count(all.length, 'fence')} in ${count(rings.length, 'ring')} on ${count(answered.length + 1, 'node')}`;
-  const silent = missing.map((line) => toned('warn', line));
   const judged = asked.flatMap((one) => one.judged ?? []);
+  const remote = unreached.map((row) => remoteRingLines(row, { shown: '', isVerbose: verbose === true }));
   // The summary needs the overview, which is the data behind the web UI. Gateways on older Ringfence releases do not
   // serve it, so fall back to the verbose output.
   if (verbose === true || judged.length < asked.length) {
-    const parts = asked.map((one) => fleetLines(ringOf(one.told), one.judged?.verdict));
-    printReport(undefined, [[figures, ...silent], ...parts]);
-    return EXIT.ok;
+    const parts = asked.map((one) => fleetLines(ringOf(one.told), healthLines(one.judged)));
+    printReport(undefined, [[figures, ...missingLines(missing, missing.length)], ...parts, ...remote]);
+  } else {
+    const verdict = judged.length === 1 && unreached.length === 0 ? judged[0]?.verdict : undefined;
+    const head = [figures, ...missingLines(missing, MISSING_MAX)];
+    printReport(verdict, [head, ...fleetSummary(judged, verdict), ...remote]);
   }
-  const verdict = judged.length === 1 ? judged[0]?.verdict : undefined;
-  const head = [figures, ...firstOf(silent, MISSING_MAX, (more) => `and ${more} more; see --verbose`)];
-  printReport(verdict, [head, ...fleetSummary(judged, verdict)]);
-  return EXIT.ok;
+  return flags.exitCode === true ? exitCodeOf(overview, flags, { rings: judged }) : EXIT.ok;
+}
+
+function healthLines(ring: RingOverview | undefined): Block[] {
+  if (ring === undefined) return [];
+  const signals = signalFields(ring, NAME_WIDTH, { shown: ring.verdict.text, isVerbose: true });
+  return [paragraph('  ', sentenceOf(ring.verdict)), ...signals];
 }
 
 interface AskedRing {
   readonly told: readonly Fields[];
   /**
    * The ring's entry in the overview (the data behind the web UI), as served by the gateway that runs the ring's first
-   * fence.
+   * fence. If that gateway has no leader, the verdict and the signals also cover the ring's other gateways.
    */
   readonly judged: RingOverview | undefined;
 }
@@ -130,7 +160,7 @@ interface AskedRing {
  */
 async function askRing(
   ring: string,
-  calls: readonly AdminCall[],
+  calls: readonly (AdminCall & { readonly fence: string })[],
   overviews: Map<string, Overview | undefined>,
 ): Promise<AskedRing> {
   const told: Fields[] = [];
@@ -138,7 +168,13 @@ async function askRing(
   for (const call of calls.slice(0, 2)) told.push(...(await askAdoption(call)).fences);
   const { admin = '', token } = calls[0] ?? {};
   if (!overviews.has(admin)) overviews.set(admin, await askOverview(admin, token));
-  return { told, judged: chosenRings(overviews.get(admin), { ring })[0] };
+  const overview = overviews.get(admin);
+  const [judged] = chosenRings(overview, { ring });
+  if (judged === undefined || clusterRows(overview, ring).length > 0) return { told, judged };
+  const others = groups(calls, (call) => call.admin)
+    .slice(1)
+    .map(([call]) => ({ name: call.fence, admin: call.admin, mustRespond: false }));
+  return { told, judged: (await ringOfFleet(judged, others)).combined };
 }
 
 /** Returns the first fence's response, plus the members that only the other fences list. */
@@ -158,7 +194,7 @@ function ringOf([first = {}, ...others]: readonly Fields[]): Fields {
 }
 
 /** Formats one fence: its stage, the obstacles to the next stage, and its member table with foreign members first. */
-function fleetLines(fence: Fields, verdict?: Verdict): Block[] {
+function fleetLines(fence: Fields, health: readonly Block[]): Block[] {
   const atMs = Date.parse(textOf(fence['at']) ?? '');
   const members = listOf(fence['members'])
     .map(fieldsOf)
@@ -175,7 +211,7 @@ function fleetLines(fence: Fields, verdict?: Verdict): Block[] {
       : toned(readinessTone(readiness), `${textOf(fence['next'])} is ${textOf(readiness) ?? 'unknown'}`);
   return [
     [toned('strong', `${textOf(fence['name'])}: ${textOf(fence['stage'])}`), '; ', next],
-    ...(verdict === undefined ? [] : [paragraph('  ', sentenceOf(verdict))]),
+    ...health,
     ...stepLines(step, 2),
     members.length === 0
       ? '  No other member is known yet.'

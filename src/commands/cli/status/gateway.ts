@@ -10,9 +10,11 @@ import { trafficText } from '../../../control/adoption/readiness/texts.ts';
 import { STAGES, type Stage } from '../../../core/policy/stage.ts';
 import { shellWord } from '../../../core/protocol/codec/text.ts';
 import type { Overview, RingOverview, Verdict } from '../../../report/admin/overview/model.ts';
+import { textBesideSignals } from '../../../report/page/signal-text.ts';
 import { type Fields, fieldsOf, listOf, noSuchRing, textOf } from '../client/admin.ts';
 import { findingsAt, findingText, problemsBesidePods } from '../client/findings.ts';
 import { type Choice, chosenRings, chosenVerdict } from '../client/overview.ts';
+import { signalFields } from '../client/signals.ts';
 import { belongingLines, firstOf, namesText, readinessTone, waitSuffix } from './findings.ts';
 import { stepLines } from './ring-summary.ts';
 
@@ -120,6 +122,7 @@ function ringLines(ring: Fields, judged: RingOverview | undefined, said: Verdict
       `; ${textOf(fenced)} of ${count(Number(total), 'pod')} fenced`,
     ],
     ...belongingLines(judged, said, NAME_WIDTH),
+    ...(judged ? signalFields(judged, NAME_WIDTH, { shown: textBesideSignals(judged), isVerbose: true }) : []),
     ...problemsBesidePods(judged).map((text) => line(toned('bad', 'PROBLEM'), text)),
     ...findings(toned('bad', 'ALARM'), alarms),
     ...findings(toned('warn', 'warning'), warnings),

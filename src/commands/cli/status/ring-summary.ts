@@ -13,9 +13,11 @@ import type {
 } from '../../../report/admin/overview/model.ts';
 import type { FenceStatus } from '../../../report/admin/status.ts';
 import { isBroken } from '../../../report/findings/row.ts';
+import { needsAttention, textBesideSignals } from '../../../report/page/signal-text.ts';
 import { againstLines, fieldsOf, listOf, textOf } from '../client/admin.ts';
 import { problemsBesidePods } from '../client/findings.ts';
 import { sentenceOf } from '../client/overview.ts';
+import { signalFields, signalsOf } from '../client/signals.ts';
 import { firstOf, isSaid, namesText, readinessTone, waitSuffix } from './findings.ts';
 
 const NAME_WIDTH = 9;
@@ -57,15 +59,26 @@ export function ringLines(shown: ShownRing, said: Verdict | undefined, isOnly: b
   const hasAlarms = fences.some((fence) => (fence.ring?.mergeAlarms.total ?? 0) > 0);
   const isInDoubt = hasAlarms || isBroken(verdict.kind) || verdict.kind === 'unsure';
   const problems = areProblemsListed ? problemsBesidePods(ring) : ring.problems;
+  // Beside other rings, the table sums up a healthy ring's signals.
+  const showsSignals = isOnly || signalsOf(ring).some(needsAttention);
   return [
     [toned('strong', `${ring.cluster}: ${ladder.stage}`), '; ', subtitle],
     ...(isInDoubt && !isSaid(verdict, said) ? [line('verdict', sentenceOf(verdict))] : []),
+    ...(showsSignals
+      ? signalFields(ring, NAME_WIDTH, { shown: printedText(shown, isInDoubt || isSaid(verdict, said)) })
+      : []),
     ...(merge === null ? [] : mergeLines(merge)),
     ...bounded(problems.map((text) => line(toned('bad', 'PROBLEM'), text))),
     ...memberLines(shown),
     ...deniedLines(ring),
     ...nextLines(shown, isInDoubt || ring.problems.length > 0, isOnly),
   ];
+}
+
+/** Returns the texts that the summary prints about a ring. Without the fences' status, it prints no warnings. */
+function printedText({ ring, fences }: ShownRing, showsVerdict: boolean): string {
+  if (!showsVerdict) return ring.problems.join(' ');
+  return fences.length > 0 ? textBesideSignals(ring) : [ring.verdict.text, ...ring.problems].join(' ');
 }
 
 function line(name: Text, text: Text): Block {

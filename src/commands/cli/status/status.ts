@@ -18,12 +18,14 @@ import {
   noSuchRing,
   withRecheck,
 } from '../client/admin.ts';
-import { clusterLines, clusterRows } from '../client/cluster.ts';
+import { clusterLines, clusterRows, remoteRingLines, remoteRings, remoteSignalParts } from '../client/cluster.ts';
 import { gatewayProblems } from '../client/findings.ts';
 import { askOverview, chosenRings, chosenVerdict } from '../client/overview.ts';
+import { signalFields } from '../client/signals.ts';
 import { fenceLines } from './fence.ts';
 import { printReport } from './findings.ts';
 import { gatewayParts, nodeHeading, podParts } from './gateway.ts';
+import { printJson } from './json.ts';
 import { awayLines, summaryParts } from './summary.ts';
 
 /** The summary shows at most MEMBERS_MAX members, and at most `POD_LINES.max` pods in each list of pods. */
@@ -45,16 +47,17 @@ export interface StatusFlags {
 export async function printStatus(flags: StatusFlags): Promise<number> {
   const answer = await callAdmin({ admin: flags.admin, path: withRecheck('/api/v1/status'), token: flags.token });
   if (!isStatus(answer)) throw new CliError(EXIT.failure, ["ringfence: the response is not a fence's status"]);
-  if (flags.json === true) {
-    process.stdout.write(`${JSON.stringify({ ...answer, fences: pickFences(answer.fences, flags) }, null, 2)}\n`);
-    return EXIT.ok;
-  }
   const overview = await askOverview(flags.admin, flags.token);
   const verdict = chosenVerdict(overview, flags);
-  const [elsewhere] = verdict === undefined && flags.fence === undefined ? clusterRows(overview, flags.ring) : [];
+  const [elsewhere] = verdict === undefined ? remoteRings(overview, flags) : [];
+  if (flags.json === true) {
+    printJson({ ...answer, fences: elsewhere === undefined ? pickFences(answer.fences, flags) : [] }, overview, flags);
+    return EXIT.ok;
+  }
   if (overview !== undefined && elsewhere !== undefined) {
     printReport(elsewhere.verdict, [
       clusterLines(overview, flags.ring),
+      signalFields(elsewhere, 'signals'.length, { shown: elsewhere.verdict.text, isVerbose: flags.verbose === true }),
       ['This node has no fence in this ring. Use --fleet to list its members.'],
     ]);
     return EXIT.ok;
@@ -66,7 +69,11 @@ export async function printStatus(flags: StatusFlags): Promise<number> {
     return EXIT.ok;
   }
   if (answer.gateway !== undefined && flags.fence === undefined) {
-    printReport(verdict, gatewayParts(fieldsOf(answer.gateway), overview, flags, Date.now()));
+    const format = { shown: verdict?.text ?? '', isVerbose: true };
+    printReport(verdict, [
+      ...gatewayParts(fieldsOf(answer.gateway), overview, flags, Date.now()),
+      ...remoteRings(overview, flags).map((ring) => remoteRingLines(ring, format)),
+    ]);
     return EXIT.ok;
   }
   const fences = pickFences(answer.fences, flags);
@@ -97,8 +104,10 @@ export function summaryOf(status: Status, overview: Overview, flags: StatusFlags
   const rows = clusterRows(overview, flags.ring);
   const isAllHere =
     rows.length === 1 && rows[0]?.progress === null && !rows[0].goal && rows[0].members === chosen.length;
+  const verdict = chosenVerdict(overview, flags);
   return [
     node === undefined || isAllHere ? [] : clusterLines(overview, flags.ring),
+    ...remoteSignalParts(overview, flags, verdict?.text ?? ''),
     [
       ...(node === undefined ? [] : [nodeHeading(node, flags.ring)]),
       ...gatewayProblems(overview.gateway, flags.ring).map((text) =>
@@ -107,7 +116,7 @@ export function summaryOf(status: Status, overview: Overview, flags: StatusFlags
       ...awayLines(overview.away, Date.now()),
     ],
     ...(node === undefined ? [] : podParts(node, flags.ring, POD_LINES)),
-    ...summaryParts(rings, { verdict: chosenVerdict(overview, flags), membersMax: MEMBERS_MAX }),
+    ...summaryParts(rings, { verdict, membersMax: MEMBERS_MAX }),
   ];
 }
 

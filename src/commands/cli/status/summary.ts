@@ -12,6 +12,7 @@ import { formatEndpoint } from '../../../core/protocol/address.ts';
 import type { DowntimeOverview, MemberRow, RingOverview, Verdict } from '../../../report/admin/overview/model.ts';
 import { findingsAt, findingText } from '../client/findings.ts';
 import { belongsText, shortOf } from '../client/overview.ts';
+import { signalCell } from '../client/signals.ts';
 import { firstOf, NAME_MAX_CHARS, namesText, readinessTone } from './findings.ts';
 import { READINESS, ringLines, type ShownRing } from './ring-summary.ts';
 
@@ -71,11 +72,12 @@ function ringTable(rings: readonly ShownRing[]): Block[] {
   const rows = rings.map(({ ring }) => [
     ring.cluster,
     shortOf(ring.verdict),
+    signalCell(ring),
     ring.ladder.stage,
     nextCell(ring),
     ring.problems.length === 0 ? '' : toned('bad', `${ring.problems.length}`),
   ]);
-  const heads = ['RING', 'VERDICT', 'STAGE', 'NEXT', 'PROBLEMS'];
+  const heads = ['RING', 'VERDICT', 'SIGNALS', 'STAGE', 'NEXT', 'PROBLEMS'];
   const more = rings.length - RING_ROWS_MAX;
   return [
     table({ heads, keys: ['RING', 'VERDICT'], rows: rows.slice(0, RING_ROWS_MAX) }),

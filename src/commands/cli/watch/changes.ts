@@ -12,9 +12,11 @@ import type {
 } from '../../../report/admin/overview/model.ts';
 import { keyOf } from '../../../report/findings/finding.ts';
 import { withoutFigures } from '../../../report/findings/released.ts';
+import { needsAttention, textBesideSignals } from '../../../report/page/signal-text.ts';
 import type { Update } from '../client/events.ts';
 import { findingsAt } from '../client/findings.ts';
 import { aliveMembersText, belongsText, headOf, sentenceOf } from '../client/overview.ts';
+import { signalsOf, signalTexts, type WithSignals } from '../client/signals.ts';
 import { awayText, podText, rejectionText, whoText } from './lists.ts';
 
 export async function printChanges(
@@ -67,18 +69,12 @@ function versionOf(fact: Fact | undefined): string | undefined {
 }
 
 function factsOf({ verdict, rings, gateway, away }: Overview): Fact[] {
-  const ofRings = rings.flatMap((ring) =>
-    ringFacts(ring).map(({ key, text, end, ...rest }) => ({
-      ...rest,
-      key: JSON.stringify([ring.id, key]),
-      text: [`${ring.id}: `, text],
-      end: end === undefined ? end : `${ring.id}: ${end}`,
-    })),
-  );
+  const ofRings = rings.flatMap((ring) => inRing(ring.id, ringFacts(ring)));
   const elsewhere = (gateway?.cluster?.rings.rows ?? []).filter(({ id }) => !rings.some((ring) => ring.id === id));
   const facts = [
     ...(rings.length === 1 && elsewhere.length === 0 ? [] : [{ key: 'verdict', text: headOf(verdict) }]),
     ...elsewhere.map(({ id, verdict }) => ({ key: `elsewhere ${id}`, text: [`${id}: `, headOf(verdict)] })),
+    ...elsewhere.flatMap((ring) => inRing(ring.id, signalFacts(ring, ''))),
     ...ofRings,
     ...(away ? [awayFact(away)] : []),
   ];
@@ -87,10 +83,32 @@ function factsOf({ verdict, rings, gateway, away }: Overview): Fact[] {
   return [...facts, ...findingsAt(gateway, 'problem').map(findingFact), ...pods];
 }
 
+function inRing(id: string, facts: readonly Fact[]): Fact[] {
+  return facts.map(({ key, text, end, ...rest }) => ({
+    ...rest,
+    key: JSON.stringify([id, key]),
+    text: [`${id}: `, text],
+    end: end === undefined ? end : `${id}: ${end}`,
+  }));
+}
+
+/** A signal's line is printed again only when its state changes. */
+function signalFacts(ring: WithSignals, shown: string): Fact[] {
+  const signals = signalsOf(ring);
+  const failing = signals.filter(needsAttention);
+  return signalTexts(signals, { shown }).map((text, i): Fact => {
+    const signal = failing[i];
+    if (signal === undefined) return { key: 'signals', text: ['signals: ', text] };
+    const key = `signal ${signal.name}`;
+    return { key, text: ['signal ', text], version: signal.state, end: `${key}: no longer ${signal.state}` };
+  });
+}
+
 function ringFacts(ring: RingOverview): Fact[] {
   const { verdict, ladder, members, rejections } = ring;
   return [
     { key: 'verdict', text: sentenceOf(verdict), version: verdict.head, end: 'no longer has a fence here' },
+    ...signalFacts(ring, textBesideSignals(ring)),
     ...[...findingsAt(ring, 'problem'), ...findingsAt(ring, 'warning')].map(findingFact),
     { key: 'stage', text: [`stage ${ladder.stage}. `, headOf(ladder.advice)] },
     ...(ladder.next?.against.rows ?? []).map((one) => {

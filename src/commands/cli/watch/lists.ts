@@ -16,8 +16,9 @@ import type {
   RejectionRow,
   RingOverview,
 } from '../../../report/admin/overview/model.ts';
-import { clusterLines } from '../client/cluster.ts';
+import { clusterLines, remoteSignalParts } from '../client/cluster.ts';
 import { belongsText, headOf, shortOf } from '../client/overview.ts';
+import { signalCell } from '../client/signals.ts';
 
 export function whoText({ name, address }: Pick<Obstacle, 'name' | 'address'>): string {
   return [name, address].filter((part) => part !== null).join(' ');
@@ -90,10 +91,10 @@ export function rejectionText(row: RejectionRow): Text {
 
 export function allView(overview: Overview, shown: RingOverview | undefined): Block[] {
   const { rings, gateway, away } = overview;
-  const heads = ['RING', 'VERDICT', 'STAGE', 'REJECTED', 'PROBLEMS'];
-  const rows = rings.map(({ id, verdict, knocks, ladder, problems }) => [
+  const heads = ['RING', 'VERDICT', 'STAGE', 'SIGNALS', 'REJECTED', 'PROBLEMS'];
+  const rows = rings.map(({ id, verdict, knocks, ladder, signals, problems }) => [
     ...[toned(id === shown?.id ? 'chosen' : undefined, id), shortOf(verdict), shortOf(ladder.advice)],
-    ...[shortOf(knocks), toned('bad', problems.join(' '))],
+    ...[signalCell({ signals }), shortOf(knocks), toned('bad', problems.join(' '))],
   ]);
   const lines = [
     ...awayLines(away),
@@ -104,6 +105,7 @@ export function allView(overview: Overview, shown: RingOverview | undefined): Bl
   return [
     ...gateway.problems.map(problemLine),
     ...clusterLines(overview),
+    ...remoteSignalParts(overview, {}, overview.verdict.text).flat(),
     ...lines,
     toned('strong', `Pods of ${gateway.node}: ${fenced} fenced, ${waiting} waiting, ${alone} skipped`),
     ...listed(gateway.pods, (pod) => paragraph('  ', podText(pod), 4)),

@@ -14,8 +14,10 @@ import type {
   Overview,
   RingOverview,
 } from '../../../report/admin/overview/model.ts';
+import { textBesideSignals } from '../../../report/page/signal-text.ts';
 import { findingsAt, findingText, gatewayProblems } from '../client/findings.ts';
 import { headOf, sentenceOf } from '../client/overview.ts';
+import { signalsOf, signalTexts } from '../client/signals.ts';
 import { DRAWING_WIDTH, drawRing, MARKS } from './drawing.ts';
 import { awayLines, listed, membersView, problemLine, whoText } from './lists.ts';
 
@@ -27,7 +29,7 @@ const BESIDE_MIN = 30;
 
 export function ringView(ring: RingOverview, { gateway, away }: Overview): Block[] {
   const parts = [
-    [...awayLines(away), ...gatewayLines(gateway, ring.id), ...ring.problems.map(problemLine)],
+    [...awayLines(away), ...gatewayLines(gateway, ring.id), ...ring.problems.map(problemLine), ...signalLines(ring)],
     [picture(ring)],
     ring.merge === null ? [] : mergeLines(ring.merge),
     ladderLines(ring.ladder),
@@ -35,6 +37,12 @@ export function ringView(ring: RingOverview, { gateway, away }: Overview): Block
     findingsAt(ring, 'warning').map((one) => paragraph(toned('dim', 'note: '), findingText(one))),
   ];
   return parts.flatMap((part) => (part.length === 0 ? [] : ['', ...part])).slice(1);
+}
+
+function signalLines(ring: RingOverview): Block[] {
+  const head = 'signals  ';
+  const texts = signalTexts(signalsOf(ring), { shown: textBesideSignals(ring) });
+  return texts.map((text, i) => paragraph(i === 0 ? toned('dim', head) : ' '.repeat(head.length), text));
 }
 
 function gatewayLines(gateway: GatewayOverview | null, ring: string): Block[] {

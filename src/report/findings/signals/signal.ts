@@ -36,7 +36,8 @@ export function stateRank({ state }: { readonly state: string }): number {
 
 /** Combines the signals that several fences or nodes report for one ring. The worst state of each signal wins. */
 export function combineSignals(reports: readonly (readonly ReportedSignal[])[]): ReportedSignal[] {
-  return SIGNAL_NAMES.flatMap((name) => {
+  const names = new Set<string>([...SIGNAL_NAMES, ...reports.flat().map(({ name }) => name)]);
+  return [...names].flatMap((name) => {
     const all = reports.flat().filter((signal) => signal.name === name);
     const [first] = all.toSorted((a, b) => stateRank(a) - stateRank(b) || compareStart(a, b));
     if (first === undefined || !isInDoubt(first)) return first ?? [];

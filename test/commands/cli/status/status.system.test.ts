@@ -20,15 +20,22 @@ import { adminFence, processOf } from '../../../report/admin/helpers.ts';
 import { matchesSnapshot } from '../../../snapshot.ts';
 import { freePort, ringfence } from '../fence-process.ts';
 
+// `--fleet` connects to the members, so their addresses are on loopback.
 const known = situation([
-  row({ name: 'tempo-ingester-3', address: '10.0.3.7', probe: probe(LEG.silent), fence: fenceAt('observe'), ownMs: 0 }),
-  row({ name: 'b\u001b[31m', address: '10.0.0.2', probe: { packet: undefined, stream: LEG.answered } }),
   row({
-    ...{ name: 'x', address: '10.0.0.3', foreignLabel: new TextEncoder().encode('green') },
+    name: 'tempo-ingester-3',
+    address: '127.0.3.7',
+    probe: probe(LEG.silent),
+    fence: fenceAt('observe'),
+    ownMs: 0,
+  }),
+  row({ name: 'b\u001b[31m', address: '127.0.0.2', probe: { packet: undefined, stream: LEG.answered } }),
+  row({
+    ...{ name: 'x', address: '127.0.0.3', foreignLabel: new TextEncoder().encode('green') },
     fence: fenceAt('label', { atMs: NOW_MS - 40 * SECOND_MS }),
   }),
   dnsRow({
-    address: '10.0.0.9',
+    address: '127.0.0.9',
     unlabelled: { count: 2, sinceMs: NOW_MS - 9 * SECOND_MS, lastMs: NOW_MS - 9 * SECOND_MS },
   }),
 ]);
@@ -48,12 +55,16 @@ t.test('status: the next step and every line that stands against it', async (t) 
   const { code, stdout } = await ringfence(['status', '--verbose', ...admin]);
   t.equal(code, 0);
   matches(t, stdout, /^ {2}next {11}label is NOT SAFE$/m);
-  matches(t, stdout, /^ {17}cuts off tempo-ingester-3 10\.0\.3\.7: drops labelled pings \(its fence is at observe\)$/m);
-  matches(t, stdout, /^ {17}unknown {2}10\.0\.0\.9: is in DNS, but has never appeared in gossip$/m);
   matches(
     t,
     stdout,
-    /^ {17}note {5}foreign member x 10\.0\.0\.3 \(label .*green.*: advancing cuts it off, as intended$/m,
+    /^ {17}cuts off tempo-ingester-3 127\.0\.3\.7: drops labelled pings \(its fence is at observe\)$/m,
+  );
+  matches(t, stdout, /^ {17}unknown {2}127\.0\.0\.9: is in DNS, but has never appeared in gossip$/m);
+  matches(
+    t,
+    stdout,
+    /^ {17}note {5}foreign member x 127\.0\.0\.3 \(label .*green.*: advancing cuts it off, as intended$/m,
   );
   matches(t, stdout, /^ {2}removable {6}no: the app does not send the cluster label itself/m);
   matches(t, stdout, /^ {2}note {11}NOT PROTECTED YET: stage accept/m);
@@ -66,7 +77,7 @@ t.test('status --fleet: a table of every member', async (t) => {
   const admin = await openAdmin(t);
   const { code, stdout } = await ringfence(['status', '--verbose', '--fleet', ...admin]);
   t.equal(code, 0);
-  matchesSnapshot(t, 'status/fleet-verbose', stdout.split('\n').slice(2).join('\n'));
+  matchesSnapshot(t, 'status/fleet-verbose', stdout.slice(stdout.indexOf('\ntraces: ') + 1));
   matches(t, JSON.parse((await ringfence(['status', '--fleet', '--json', ...admin])).stdout), {
     version: '1.2.3',
     fences: [{ name: 'traces', membersTotal: 4 }],
@@ -84,18 +95,18 @@ t.test('stage: a refusal names whom it would cut, force says whom it cuts', asyn
   matches(
     t,
     refused.stderr,
-    /^ {2}would cut off: tempo-ingester-3 10\.0\.3\.7: drops labelled pings \(its fence is at observe\)$/m,
+    /^ {2}would cut off: tempo-ingester-3 127\.0\.3\.7: drops labelled pings \(its fence is at observe\)$/m,
   );
-  matches(t, refused.stderr, /^ {2}unknown: 10\.0\.0\.9: is in DNS, but has never appeared in gossip$/m);
-  const outsider = '  note: foreign member x 10.0.0.3 (label "green"): advancing cuts it off, as intended';
+  matches(t, refused.stderr, /^ {2}unknown: 127\.0\.0\.9: is in DNS, but has never appeared in gossip$/m);
+  const outsider = '  note: foreign member x 127.0.0.3 (label "green"): advancing cuts it off, as intended';
   matches(t, refused.stderr, containing(outsider), 'who does not stand against it');
   t.strictSame(await ringfence(['stage', 'label', '--force', ...admin]), {
     code: 0,
     stderr: '',
     stdout: [
       'traces: accept -> label',
-      '  cuts off: tempo-ingester-3 10.0.3.7: drops labelled pings (its fence is at observe)',
-      '  unknown: 10.0.0.9: is in DNS, but has never appeared in gossip',
+      '  cuts off: tempo-ingester-3 127.0.3.7: drops labelled pings (its fence is at observe)',
+      '  unknown: 127.0.0.9: is in DNS, but has never appeared in gossip',
       outsider,
       '',
     ].join('\n'),

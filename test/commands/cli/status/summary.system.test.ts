@@ -46,14 +46,22 @@ t.test('frames that passed at observe are no warning once the ring rejects their
 
 t.test('a healthy ring names the command for its next step', async (t) => {
   const text = await status(t, heldSidecar({ count: 0, unmarked: [] }));
-  matches(t, text, /^tempo\.prod: accept; fence \S+, ready\n {2}next {6}label is safe\. .* ringfence stage label/m);
+  matches(
+    t,
+    text,
+    /^tempo\.prod: accept; fence \S+, ready\n {2}signals {3}all 6 good\n {2}next {6}label is safe\. .* ringfence stage label/m,
+  );
   t.ok(lineCount(text) <= 16, text);
 });
 
 t.test('a fence that is not ready or was away is reported, and its step does not read as all is well', async (t) => {
   const text = await status(t, { ...heldSidecar({ ms: 125_000 }), notReady: () => ['the app is down'] });
   matches(t, text.match(/^FENCE DOWNTIME.*/gm), [/The fence was down for 125 s, until .* ago\./]);
-  matches(t, text, /, NOT READY\n {2}PROBLEM {3}\S+: the app is down\.\n {2}next {6}Check the findings above\./);
+  matches(
+    t,
+    text,
+    /, NOT READY\n {2}signals .*\n {2}PROBLEM {3}\S+: the app is down\.\n {2}next {6}Check the findings above\./,
+  );
   matches(t, text, /^Note: NO DSCP MARKS from prod-1/m);
   lacks(t, text, /is safe/);
 });
