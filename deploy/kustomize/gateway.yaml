@@ -283,6 +283,11 @@ spec:
                 fenced:
                   type: integer
                   description: The number of pods that have a fence on a reachable gateway.
+                podDigests:
+                  type: array
+                  description: Identifies the running pods that this status describes, with a digest of their UIDs per namespace.
+                  items:
+                    type: string
                 idle:
                   type: integer
                   description: The number of fenced pods that have never opened their gossip port.

@@ -4,6 +4,8 @@ import t from 'tap';
 import { printFleet } from '../../src/commands/cli/status/fleet.ts';
 import { printStatus } from '../../src/commands/cli/status/status.ts';
 import type { Stage } from '../../src/core/policy/stage.ts';
+import { readPod } from '../../src/inputs/kubernetes/pod.ts';
+import { podDigestsOf } from '../../src/modes/leader/pod-digests.ts';
 import { gapsIn } from '../days/judge.ts';
 import { matches } from '../matches.ts';
 import { SimulatedProcess } from './model/process.ts';
@@ -71,6 +73,23 @@ t.test('right after a --fleet command, the status shows the new stage of all fen
   matches(t, said.advanced, /label is not known to be safe yet \(wait about 20 s\)/);
   matches(t, [...messages].join('\n'), /No action is needed: wait until about \d\d:\d\d UTC\./);
   matches(t, [...messages].join('\n'), /advances once that stage has stayed safe for 10 s\./);
+});
+
+t.test('the GossipRing identifies the pods that run now', async (t) => {
+  const rounds: { written: unknown; expected: unknown }[] = [];
+  await play('digests', async (world, ring) => {
+    const compare = () => {
+      const pods = world.api.list('pods').flatMap((object) => readPod(object) ?? []);
+      const members = pods.filter(({ namespace }) => namespace === ring.name).map((pod) => ({ pod }));
+      rounds.push({ written: ring.status()?.podDigests, expected: podDigestsOf(members) });
+    };
+    compare();
+    await ring.replace([1]);
+    await world.sleep(10 * SECOND_MS);
+    compare();
+  });
+  for (const { written, expected } of rounds) t.strictSame(written, expected);
+  t.strictNotSame(rounds[0]?.written, rounds[1]?.written);
 });
 
 t.test('after auto has stepped back, the GossipRing drops its advice once that is no longer needed', async (t) => {

@@ -5,24 +5,22 @@
 
 import type { Clock } from '../../base/process/clock.ts';
 import { inLanes } from '../../base/process/lanes.ts';
-import type { Stage } from '../../core/policy/stage.ts';
 import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
-import { ringIdOf } from '../../inputs/config/resolve.ts';
 import type { KubernetesApi, PageReader } from '../../inputs/kubernetes/api.ts';
 import { ApiError } from '../../inputs/kubernetes/api-error.ts';
 import { likelyGossipPorts } from '../../inputs/kubernetes/gossip-ports.ts';
 import { listRingObjects } from '../../inputs/kubernetes/gossip-ring.ts';
 import { listNamespaces } from '../../inputs/kubernetes/namespace-watch.ts';
-import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { listPods, searchPods } from '../../inputs/kubernetes/pod-watch.ts';
 import { listAll } from '../../inputs/kubernetes/watch.ts';
 import { knownAppOf } from '../../modes/gateway/known-apps.ts';
 import { listMembers } from '../../modes/gateway/member-watch.ts';
 import { GATEWAY_PODS } from '../../modes/gateway/other-gateways.ts';
 import { type PendingGateway, pendingGateways } from '../../modes/gateway/pending-gateways.ts';
-import { type RingSurvey, surveyPods, withNamespaces } from '../../modes/gateway/survey.ts';
-import { type RingStatus, readStatus } from '../../modes/leader/status.ts';
+import { surveyPods, withNamespaces } from '../../modes/gateway/survey.ts';
+import { readStatus } from '../../modes/leader/status.ts';
 import { withDeadline } from './deadline.ts';
+import { fencedStages } from './fenced-stages.ts';
 import { type GatewayFit, judgeFit, readNode } from './gateway-fit.ts';
 import { findGoneGateways } from './gone-gateways.ts';
 import { readHashRings } from './hash-rings.ts';
@@ -33,6 +31,7 @@ import type { PortForwarder } from './port-forward.ts';
 import { MemberReader } from './read-members.ts';
 import { INSTALLATIONS, type Removal, removalOf } from './removal.ts';
 import { peerKey, peersOf } from './rings.ts';
+import { readLeases, sortByAge } from './status-age.ts';
 import { findStrays, sortStrays } from './strays.ts';
 import { commandFor, type Target } from './target.ts';
 import { checkRings, type RingCheck } from './verdict.ts';
@@ -81,7 +80,7 @@ export interface CheckReport {
    * appear in `unchecked`.
    */
   readonly strays: readonly string[];
-  /** Messages about resources that could not be listed from the API server. */
+  /** Messages about resources that could not be read from the API server. */
   readonly unread: readonly string[];
   readonly gateway: GatewayFit;
   readonly pendingGateways: readonly PendingGateway[];
@@ -136,7 +135,10 @@ export async function checkCluster(options: CheckOptions): Promise<CheckReport> 
   const reader = new MemberReader(client, options.onProgress);
   const { readings } = reader;
   const statuses = objects.flatMap(({ status }) => readStatus(status) ?? []);
-  const stages = stagesOf(selected, statuses, gateways ?? []);
+  const leases = gateways && statuses.length > 0 ? await readLeases(api, gateways, clock) : undefined;
+  const { trusted, outdated, unknown } = sortByAge(statuses, leases);
+  unread.push(...unknown);
+  const stages = fencedStages(selected, trusted, gateways ?? []);
   const gone = findGoneGateways({ rings: selected, statuses, gateways, hasBinding: installation !== undefined });
   const hashRings = new Map<string, HashRings>();
   const facts = { readings, hashRings, stages, gone, kubectl };
@@ -175,7 +177,7 @@ export async function checkCluster(options: CheckOptions): Promise<CheckReport> 
   // that the status is current, so that it ignores no reported problem.
   const mayBeCurrent = gateways?.some(({ ready }) => ready) ?? true;
   return {
-    rings: checkRings({ ...facts, rings, otherPods, statuses: mayBeCurrent ? statuses : [] }),
+    rings: checkRings({ ...facts, rings, otherPods, statuses: mayBeCurrent ? trusted : [], outdated }),
     unchecked: (await searching) === undefined ? [...unchecked, SEARCH_FAILED] : unchecked,
     strays,
     unread: unread.sort(),
@@ -185,25 +187,4 @@ export async function checkCluster(options: CheckOptions): Promise<CheckReport> 
     // only when no gateway is running.
     removal: hasNoGateway && gone.size > 0 ? removalOf(installation, nodes ?? [], kubectl) : null,
   };
-}
-
-/**
- * Returns the stage of each ring in which every pod has a fence. The stage comes from the GossipRing, which outlives
- * the gateways and can be stale. So a ring is included only if every member's node has a ready gateway.
- */
-function stagesOf(
-  rings: readonly RingSurvey[],
-  statuses: readonly RingStatus[],
-  gateways: readonly Pod[],
-): ReadonlyMap<string, Stage> {
-  const guardedNodes = new Set(gateways.filter(({ ready }) => ready).map(({ node }) => node));
-  return new Map(
-    rings.flatMap((ring) => {
-      const { stage, members, fenced = 0 } = statuses.find((status) => status.ring === ringIdOf(ring)) ?? {};
-      const running = ring.members.filter(({ pod }) => pod.running && !pod.leaving);
-      const isGuarded =
-        fenced === members && fenced >= running.length && running.every(({ pod }) => guardedNodes.has(pod.node));
-      return stage !== undefined && isGuarded ? [[ring.cluster, stage]] : [];
-    }),
-  );
 }

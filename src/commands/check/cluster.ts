@@ -29,8 +29,10 @@ export interface Facts {
    * ring name.
    */
   readonly gone: ReadonlyMap<string, CheckFinding>;
-  /** The statuses of the GossipRings. They are left out if no gateway is ready, because they are then stale. */
+  /** The statuses of the GossipRings. They are left out if they are out of date, or if no gateway is ready. */
   readonly statuses?: readonly RingStatus[];
+  /** Why a ring's GossipRing is out of date, keyed by `status.ring`. */
+  readonly outdated?: ReadonlyMap<string, string>;
   /** Keyed by ring name. */
   readonly hashRings: ReadonlyMap<string, HashRings>;
   /** The kubectl invocation to use in printed commands. */

@@ -3,20 +3,41 @@
  * pages do not show. No I/O.
  */
 
+import { groups } from '../../base/process/group-by.ts';
+import type { ReportedSignal } from '../../control/telemetry/gateway-state.ts';
 import type { RingStatus } from '../../modes/leader/status.ts';
 import { oneOfEachCode, rowOf } from '../../report/findings/finding.ts';
 import { isBroken } from '../../report/findings/row.ts';
-import { type CheckFinding, kindOf } from './finding.ts';
+import { isFailing } from '../../report/page/signal-text.ts';
+import { type CheckFinding, findingOf, kindOf } from './finding.ts';
 
 type Reported = NonNullable<RingStatus['allFindings']>[number];
 
 export function reportedProblems(status: RingStatus): readonly CheckFinding[] {
   const problems = [...headlineOf(status), ...(status.allFindings ?? [])].filter(isRingProblem);
-  return oneOfEachCode(problems).map(({ code, text }) => ({
+  const findings = oneOfEachCode(problems).map(({ code, text }) => ({
     kind: kindOf(code),
     text: `Its GossipRing reports: ${printable(text)}`,
     code: printable(code),
   }));
+  const unexplained = (status.signals ?? [])
+    .filter(isFailing)
+    .filter((signal) => !problems.some(({ code }) => signal.findings?.includes(code)));
+  const ofSignals = unexplained.map((signal) => signalFinding(signal, status));
+  return [...findings, ...groups(ofSignals, ({ text }) => text).map(([first]) => first)];
+}
+
+/** Reports a failing signal with the finding that explains it, even if that is a warning or concerns the gateways. */
+function signalFinding({ name, state, findings = [] }: ReportedSignal, status: RingStatus): CheckFinding {
+  const reported = [...headlineOf(status), ...(status.allFindings ?? [])];
+  const { code = 'signal_unknown', text = `The signal ${name} is ${state}.` } =
+    reported.find((one) => findings.includes(one.code)) ?? {};
+  return { kind: 'unknown', text: `Its GossipRing reports: ${printable(text)}`, code: printable(code) };
+}
+
+export function outdatedFinding(why: string): CheckFinding {
+  const advice = "Pods may have no fence. Check the gateways' logs, and their connection to the API server.";
+  return findingOf('sources_stale', `Its GossipRing is out of date: ${printable(why)}. ${advice}`);
 }
 
 /**

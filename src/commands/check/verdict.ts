@@ -12,6 +12,7 @@ import { count } from '../../base/terminal/text.ts';
 import type { Stage } from '../../core/policy/stage.ts';
 import { ringIdOf } from '../../inputs/config/resolve.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
+import type { ShownSignal } from '../../report/admin/overview/model.ts';
 import type { FindingCode } from '../../report/findings/table.ts';
 import { judgeAdvertised } from './advertised.ts';
 import { type Cluster, type Facts, indexCluster, memberText } from './cluster.ts';
@@ -26,7 +27,7 @@ import type { ListedMember } from './pages.ts';
 import { partitionVerdict } from './partitions.ts';
 import { lists, partsOf } from './parts.ts';
 import type { UnreadPod } from './read-pod.ts';
-import { reportedProblems } from './reported-problems.ts';
+import { outdatedFinding, reportedProblems } from './reported-problems.ts';
 import { type CheckedRing, peerKey, peersOf, podsOf } from './rings.ts';
 import { someOf } from './some-of.ts';
 
@@ -50,6 +51,8 @@ export interface RingCheck {
   /** The pods of each part of a split ring, the largest part first. */
   readonly parts: readonly (readonly string[])[];
   readonly findings: readonly CheckFinding[];
+  /** The signals in the ring's GossipRing. Empty if it has none, or is out of date. */
+  readonly signals: readonly ShownSignal[];
   /** Messages that do not affect the verdict. */
   readonly notes: readonly string[];
 }
@@ -106,6 +109,8 @@ function checkRing(ring: CheckedRing, cluster: Cluster): RingCheck {
     find('members_missing', 'Not all of its members list each other. If pods are starting, check again in a minute.');
   }
   const status = cluster.statuses?.find((one) => one.ring === ringIdOf(ring));
+  const whyOutdated = cluster.outdated?.get(ringIdOf(ring));
+  if (whyOutdated !== undefined) findings.push(outdatedFinding(whyOutdated));
   // Without gateways, a wrong container port does no harm yet, so it is only a note.
   if (status !== undefined) for (const text of movedPorts) find('gossip_port_differs', text);
   const reported = status === undefined ? [] : reportedProblems(status);
@@ -147,6 +152,7 @@ function checkRing(ring: CheckedRing, cluster: Cluster): RingCheck {
     mergedWith: [...new Set([...mergedWith, ...instances.owners])].sort(),
     parts: parts.length > 1 ? parts : [],
     findings,
+    signals: status?.signals ?? [],
     notes: [...(ring.whyUnselected ?? []), ...(status === undefined ? movedPorts : []), ...instances.notes],
   };
 }

@@ -15,6 +15,7 @@ import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
 import { parseConfig } from '../../inputs/config/load.ts';
 import { ApiError } from '../../inputs/kubernetes/api-error.ts';
 import { ANNOTATION_PREFIX } from '../../inputs/kubernetes/pod.ts';
+import { needsAttention } from '../../report/page/signal-text.ts';
 import { type CheckReport, checkCluster } from '../check/check.ts';
 import type { CheckFinding, Verdict } from '../check/finding.ts';
 import type { GatewayFit } from '../check/gateway-fit.ts';
@@ -24,6 +25,7 @@ import type { Removal } from '../check/removal.ts';
 import { someOf } from '../check/some-of.ts';
 import type { Target } from '../check/target.ts';
 import type { RingCheck } from '../check/verdict.ts';
+import { signalTexts } from './client/signals.ts';
 import { expectGateway, readGatewayFile } from './config.ts';
 
 export interface CheckFlags extends Target {
@@ -154,6 +156,12 @@ function findingLines({ text, commands = [] }: CheckFinding): Block[] {
   return [item(text), ...commands.map((line) => ['    ', toned('command', line)])];
 }
 
+function signalLines({ signals, findings }: RingCheck): Block[] {
+  const texts = signalTexts(signals, { shown: findings.map(({ text }) => text).join(' ') });
+  const failing = signals.filter(needsAttention).length;
+  return texts.map((text, i) => paragraph('  - ', [i < failing ? 'Signal ' : 'Signals: ', text]));
+}
+
 export function formatReport(report: CheckReport, context: string | undefined): Block[] {
   const { rings, unchecked, strays, unread, removal } = report;
   const verdictWidth = Math.max(...rings.map(({ verdict }) => OUTCOMES[verdict].words.length));
@@ -162,7 +170,7 @@ export function formatReport(report: CheckReport, context: string | undefined): 
     const { words, tone } = OUTCOMES[ring.verdict];
     const head = [padded(toned(tone, words), verdictWidth), '  ', padded(toned('strong', ring.ring), nameWidth), '  '];
     const notes = ring.notes.map((note) => item(`Note: ${note}`));
-    return [paragraph(head, factsOf(ring)), ...ring.findings.flatMap(findingLines), ...notes];
+    return [paragraph(head, factsOf(ring)), ...ring.findings.flatMap(findingLines), ...signalLines(ring), ...notes];
   };
   const harmless = strays.filter((text) => !unchecked.includes(text));
   const isHarmed = rings.some(({ mergedWith, parts }) => mergedWith.length + parts.length > 0);

@@ -7,10 +7,12 @@ import { EXIT } from '../../base/process/exit.ts';
 import { styleOf } from '../../base/terminal/style.ts';
 import type { Target } from '../check/target.ts';
 import type { Choice } from '../cli/client/overview.ts';
+import { STATUS_EXIT } from '../cli/status/exit-code.ts';
 import { type Cluster, describeCluster, resolveCluster } from './context.ts';
 import { type ExecMode, execRingfence } from './exec.ts';
 import { describeGateway, Gateways } from './gateways.ts';
 import { type GatewayFilter, listGateways } from './installation.ts';
+import { leaseWarning, readLease } from './lease.ts';
 import { failure, note } from './messages.ts';
 import { execProbe } from './probe.ts';
 import { onlyRing, requireOnlyRing } from './rings.ts';
@@ -33,9 +35,16 @@ export async function status(flags: PluginFlags, args: readonly string[]): Promi
   const choice = needsRing ? { ring: requireOnlyRing(first.overview) } : flags;
   const gateway = isJson || flags.fence !== undefined ? await gateways.findWith(choice, first) : first;
   gateways.noteSkipped(gateway);
+  const reading = readLease(cluster, gateway.pod);
   const code = await execRingfence(cluster, gateway.pod, ['status', '--fleet', ...argsOf(choice), ...args], 'plain');
   if (code === 'lost') throw lost(gateway, RUN_AGAIN);
-  return code;
+  const hasPrintedStatus = Object.values<number>(STATUS_EXIT).includes(code);
+  if (!hasPrintedStatus) return code;
+  const lease = await reading;
+  const warning = leaseWarning(lease);
+  if (warning !== undefined) note(warning);
+  const isUnproven = code === STATUS_EXIT.healthy && lease.kind === 'expired' && hasFlag(args, '--exit-code');
+  return isUnproven ? STATUS_EXIT.unknown : code;
 }
 
 export async function watch(flags: PluginFlags, args: readonly string[]): Promise<number> {

@@ -13,7 +13,7 @@ import { fieldsOf, listOf, textOf, textsOf } from './pod.ts';
 import { createWatch, type Watch } from './watch.ts';
 
 export const LEASE_MS = 15_000;
-const RENEW_MS = 5_000;
+export const RENEW_MS = 5_000;
 /**
  * The holder steps down if it has not been able to renew the Lease for this long. This is shorter than LEASE_MS, so the
  * holder steps down before another process can take over.
@@ -29,7 +29,7 @@ const FORBIDDEN_PAUSE_MS = 30_000;
  * If the Lease's holder cannot do the leader's work, it writes the reason to this annotation for the other processes to
  * read.
  */
-const PROBLEM_ANNOTATION = 'ringfence.dev/problem';
+export const PROBLEM_ANNOTATION = 'ringfence.dev/problem';
 
 interface Lease {
   readonly uid: string;

@@ -41,6 +41,7 @@ import {
   siblingNodesOf,
   suspendedGossipRings,
 } from './gossip-rings.ts';
+import { podDigestsOf } from './pod-digests.ts';
 import type { NodeFacts } from './ring-facts.ts';
 import { labelUsers } from './ring-label.ts';
 import { differsBeyondMessages, ringStatusOf, unusedStatusOf } from './ring-status.ts';
@@ -315,6 +316,7 @@ export class Leader {
         listed,
         reports.flatMap(({ fences }) => fences),
       ),
+      podDigests: podDigestsOf(listed.pods),
       nodes,
       podStages: configuredStagesOf(listed),
       gatewayProblems: gatewayProblems.toSorted((a, b) => isHere(b) - isHere(a)).slice(0, GATEWAY_PROBLEMS_MAX),

@@ -54,6 +54,7 @@ export interface RingFacts {
   readonly selectedAddresses?: ReadonlySet<string>;
   readonly app: string;
   readonly pods: number;
+  readonly podDigests?: string[];
   readonly nodes: readonly NodeFacts[];
   readonly podStages: TargetStageFacts['podStages'];
   /** Findings about the gateways themselves. */

@@ -141,6 +141,7 @@ export function ringStatusOf(facts: RingFacts): {
     app: facts.app,
     members: facts.pods,
     fenced: fences.length,
+    podDigests: facts.podDigests,
     idle: fences.filter(({ isUnused }) => isUnused).length || undefined,
     foreign: new Set(reports.flatMap(({ foreigners }) => foreigners)).size,
     stage: stages[0] ?? decision.stages[0],
@@ -172,6 +173,7 @@ export function ringStatusOf(facts: RingFacts): {
   const messageDigest = digestOf([
     assessment.findings.map(keyOf),
     signals.map(({ state, peers }) => [state, peers]),
+    facts.podDigests,
     legacyVerdictText,
     next?.objections,
     waitMs !== undefined,
@@ -461,6 +463,7 @@ export function differsBeyondMessages(a: RingStatus | undefined, b: RingStatus):
         // the leader would rewrite the status in every round.
         allFindings: [],
         signals: [],
+        podDigests: [],
         manualStep: undefined,
         knocks: status.knocks?.kind,
         next: status.next && { ...status.next, against: [], objections: [] },

@@ -127,6 +127,10 @@ export const statusSchema = z.object({
     ),
   members: count.optional().describe('The number of pods in the ring.'),
   fenced: count.optional().describe('The number of pods that have a fence on a reachable gateway.'),
+  podDigests: z
+    .array(z.string())
+    .optional()
+    .describe('Identifies the running pods that this status describes, with a digest of their UIDs per namespace.'),
   idle: count.optional().describe('The number of fenced pods that have never opened their gossip port.'),
   startUnfenced: count
     .optional()

@@ -28,6 +28,7 @@ t.test('a whole ring with a label of its own is well, and nothing but GET is sen
       mergedWith: [],
       parts: [],
       findings: [],
+      signals: [],
       notes: [],
     },
   ]);
@@ -124,7 +125,7 @@ t.test('fences stand in for a label at enforce, if every pod has one', async (t)
     metadata: { uid: name, namespace: 'default', name },
     status: {
       observedGeneration: 1,
-      installation: 'x',
+      installation: 'lease',
       conditions: [],
       ring: `${name}.default`,
       stage,
@@ -133,9 +134,7 @@ t.test('fences stand in for a label at enforce, if every pod has one', async (t)
     },
   });
   const ready = { status: { conditions: [{ type: 'Ready', status: 'True' }] } };
-  const gateway = played(
-    makePod('gateway', { 'app.kubernetes.io/name': 'ringfence', 'pod-template-generation': '1' }, [], ready),
-  );
+  const gateway = played(gatewayPod('node-1', ready));
   const pods = ['a', 'b', 'c', 'd'].flatMap((name) => ring(name, 2, ''));
   const gossiprings = [
     object('a', 'enforce', 2, 2),

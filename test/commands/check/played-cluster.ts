@@ -27,6 +27,8 @@ export interface Played {
   namespaces?: readonly object[];
   gossiprings?: readonly object[];
   bindings?: readonly object[];
+  /** The gateways' Lease. By default, it has just been renewed. */
+  lease?: () => object | undefined;
   /** Paths or field selectors that answer 403. */
   forbidden?: RegExp;
 }
@@ -134,6 +136,11 @@ export const ringObject = (release: string, stage: string) => ({
   },
 });
 
+export const leaseOf = (renewedMs: number, metadata: object = {}): object => ({
+  metadata: { uid: 'lease', ...metadata },
+  spec: { holderIdentity: 'ringfence-node-1', renewTime: new Date(renewedMs).toISOString() },
+});
+
 /** The chart's ClusterRoleBinding. */
 export const binding = (annotations: object = {}) => ({
   metadata: { uid: 'binding', annotations },
@@ -172,6 +179,10 @@ function answer(cluster: Played, { pathname, searchParams }: URL): Page {
   if (pathname === '/api/v1/nodes') return list(nodes);
   if (pathname === '/api/v1/namespaces') return list(namespaces);
   if (pathname.endsWith('/clusterrolebindings')) return list(cluster.bindings ?? []);
+  if (pathname.includes('/leases/')) {
+    const lease = cluster.lease === undefined ? leaseOf(Date.now()) : cluster.lease();
+    return lease === undefined ? 404 : JSON.stringify(lease);
+  }
   if (pathname.endsWith('/gossiprings')) return gossiprings === undefined ? 404 : list(gossiprings);
   const [, namespace, scheme = '', name, port, path] =
     /^\/api\/v1(?:\/namespaces\/([^/]+))?\/pods(?:\/(https:)?([^:]+)(?::(\d+)\/proxy(.*))?)?$/.exec(pathname) ?? [];

@@ -2,6 +2,7 @@
 import type { Test } from 'tap';
 import { SYSTEM_CLOCK } from '../../../src/base/process/clock.ts';
 import { checkCluster, PAGES_MAX_MS, SECOND_LOOK_MS } from '../../../src/commands/check/check.ts';
+import { REREAD_AFTER_MS } from '../../../src/commands/check/leader-lease.ts';
 import type { PortForwarder } from '../../../src/commands/check/port-forward.ts';
 import { createApi } from '../../../src/inputs/kubernetes/api.ts';
 import { ApiError } from '../../../src/inputs/kubernetes/api-error.ts';
@@ -15,7 +16,7 @@ export async function start(t: Test, cluster: Played, settings = '') {
   const { socketPath, asked } = await serveCluster(t, cluster);
   let endTime = () => {};
   const after = (ms: number, act: () => void) => {
-    if (ms === SECOND_LOOK_MS) act();
+    if (ms === SECOND_LOOK_MS || ms === REREAD_AFTER_MS) act();
     if (ms === PAGES_MAX_MS) endTime = act;
     return () => {};
   };

@@ -29,6 +29,8 @@ export interface MockSettings {
   readonly failure?: string;
   /** Whether the gateways lack the leader's report. */
   readonly hasNoLeader?: boolean;
+  /** By default, the Lease has just been renewed. */
+  readonly leaseRenewTime?: string;
 }
 
 export interface MockCluster {
@@ -42,7 +44,7 @@ export interface MockCluster {
 export async function mockCluster(
   t: Test,
   gateways: readonly MockGateway[],
-  { contexts = ['prod', 'staging'], forbidden = [], failure, hasNoLeader }: MockSettings = {},
+  { contexts = ['prod', 'staging'], forbidden = [], failure, hasNoLeader, leaseRenewTime }: MockSettings = {},
 ): Promise<MockCluster> {
   const directory = t.testdir({ calls: '' });
   const reported = hasNoLeader ? [] : [...new Set(gateways.flatMap(({ rings = [] }) => rings))];
@@ -55,7 +57,7 @@ export async function mockCluster(
   const pods = gateways.map((gateway, index) => podOf(gateway, servers[index] as Server));
   const callsFile = join(directory, 'calls');
   const clusterFile = join(directory, 'cluster.json');
-  writeFileSync(clusterFile, JSON.stringify({ contexts, pods, forbidden, callsFile, failure }));
+  writeFileSync(clusterFile, JSON.stringify({ contexts, pods, forbidden, callsFile, failure, leaseRenewTime }));
   const env = { PATH: installPrograms(directory), MOCK_CLUSTER: clusterFile, KUBERNETES_SERVICE_HOST: '' };
   return {
     start: (args, more) => start(args, { ...env, ...more }, PLUGIN),

@@ -3,7 +3,9 @@ import { spawn } from 'node:child_process';
 import { appendFileSync, readFileSync } from 'node:fs';
 import { connect, createServer } from 'node:net';
 
-const { contexts, pods, forbidden, callsFile, failure } = JSON.parse(readFileSync(process.env.MOCK_CLUSTER, 'utf8'));
+const { contexts, pods, forbidden, callsFile, failure, leaseRenewTime } = JSON.parse(
+  readFileSync(process.env.MOCK_CLUSTER, 'utf8'),
+);
 const args = process.argv.slice(2);
 appendFileSync(callsFile, `${JSON.stringify(args)}\n`);
 
@@ -34,6 +36,14 @@ function getPods() {
   if (flagValue('--output') === 'json') print(JSON.stringify({ items }));
   else process.stdout.write(items.map(({ spec }) => spec.nodeName).join(' '));
 }
+
+function getLease() {
+  authorize('get', 'leases');
+  const renewTime = leaseRenewTime ?? new Date().toISOString();
+  print(JSON.stringify({ metadata: { uid: 'lease' }, spec: { renewTime } }));
+}
+
+const get = () => (args.some((arg) => arg.startsWith('leases.')) ? getLease() : getPods());
 
 // As in Kubernetes, the command outlives kubectl, and only sees its standard input close.
 function exec() {
@@ -68,5 +78,5 @@ function portForward() {
   );
 }
 
-const COMMANDS = { config: viewConfig, get: getPods, exec, 'port-forward': portForward };
+const COMMANDS = { config: viewConfig, get, exec, 'port-forward': portForward };
 COMMANDS[args.find((arg) => arg in COMMANDS)]();

@@ -39,6 +39,27 @@ t.test('exit codes, errors and colour pass through', async (t) => {
   matches(t, await cluster.run('stage', 'label', '--wait=1m', '--mock=refuse'), { code: 3 }, 'also with --wait');
 });
 
+t.test("status reads the leader's Lease", async (t) => {
+  await t.test('a current Lease is not mentioned', async (t) => {
+    matches(t, await (await mockCluster(t, [A])).run('status', '--exit-code'), { code: 0, stderr: '' });
+  });
+  await t.test('an expired Lease makes the health unknown', async (t) => {
+    const cluster = await mockCluster(t, [A], { leaseRenewTime: '2020-01-02T03:04:05.000000Z' });
+    const stderr =
+      /^WARNING: The GossipRings are out of date.* Lease ringfence\/ringfence since 2020-01-02 03:04:05 UTC/;
+    const results = await Promise.all([cluster.run('status', '--exit-code'), cluster.run('status')]);
+    matches(t, results, [
+      { code: 4, stderr },
+      { code: 0, stderr },
+    ]);
+  });
+  await t.test('a missing permission changes no exit code', async (t) => {
+    const cluster = await mockCluster(t, [A], { forbidden: ['leases'] });
+    const stderr = /^The age of the GossipRings is unknown: you lack the RBAC permission to get the Lease/;
+    matches(t, await cluster.run('status', '--exit-code'), { code: 0, stderr });
+  });
+});
+
 t.test('--ring may be omitted only if the installation has one ring', async (t) => {
   await t.test('one ring, on another node', async (t) => {
     const cluster = await mockCluster(t, [{ name: 'empty' }, A]);

@@ -1,28 +1,38 @@
-/** Generated facts go to every surface. Each must tell the findings that the facts call for, and no others. */
+/** Generated facts go to every surface. Each must show exactly the signals and findings that the facts call for. */
 import assert from 'node:assert/strict';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import fc from 'fast-check';
 import t from 'tap';
-import { linesOf } from '../../../src/base/terminal/layout.ts';
+import { type Block, linesOf } from '../../../src/base/terminal/layout.ts';
 import { draw, type Text } from '../../../src/base/terminal/text.ts';
+import { formatReport } from '../../../src/commands/cli/check.ts';
+import { fieldsOf } from '../../../src/commands/cli/client/admin.ts';
+import { exitCodeOf } from '../../../src/commands/cli/status/exit-code.ts';
+import { gatewayParts } from '../../../src/commands/cli/status/gateway.ts';
 import { summaryOf } from '../../../src/commands/cli/status/status.ts';
 import { createChanges } from '../../../src/commands/cli/watch/changes.ts';
+import { ringView } from '../../../src/commands/cli/watch/ring.ts';
 import { STAGES, type Stage } from '../../../src/core/policy/stage.ts';
 import { eventsOf } from '../../../src/modes/leader/events.ts';
-import type { RingOverview } from '../../../src/report/admin/overview/model.ts';
+import type { RingOverview, ShownSignal } from '../../../src/report/admin/overview/model.ts';
 import type { ProcessState } from '../../../src/report/admin/state.ts';
 import { statusOf } from '../../../src/report/admin/status.ts';
 import { isNotable } from '../../../src/report/findings/finding.ts';
 import { FINDING_LOG_MS, logFindings } from '../../../src/report/findings/log.ts';
+import { SIGNAL_NAMES } from '../../../src/report/findings/signals/signal.ts';
 import { FINDING_CODES, FINDINGS, type FindingCode } from '../../../src/report/findings/table.ts';
 import { createMetrics } from '../../../src/report/metrics/metrics.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
+import * as mock from '../../commands/check/played-cluster.ts';
+import { check } from '../../commands/check/run-check.ts';
 import { interpolate, panelOf } from '../../deploy/dashboard.ts';
 import { alertingFor, asOneGroup, testRules } from '../../deploy/promtool.ts';
 import { requireTools } from '../../lab/tools.ts';
+import { gatewayPod } from '../../modes/gateway/pods.ts';
 import { PROPERTY } from '../../property.ts';
 import { processOf } from '../admin/helpers.ts';
 import { overNodes, overviewAt, RING, TROUBLES, type Trouble, troubledFence } from './scenes.ts';
+import { ALL_SYMPTOMS, fenceWithSymptoms } from './symptoms.ts';
 
 const stages = fc.constantFrom(...STAGES);
 const troubles = fc.subarray(TROUBLES, { maxLength: 3 });
@@ -153,6 +163,74 @@ t.test('gateways on up to three nodes, and the object', async (t) => {
     scraped.set(`gateways: ${all}`, { pages, codes: all });
   });
   await t.resolves(fc.assert(property, { ...PROPERTY, includeErrorInReport: true }));
+});
+
+const statesOf = (signals: readonly ShownSignal[] = []) => signals.map(({ name, state }) => `${name} ${state}`);
+const screenOf = (blocks: readonly Block[]) => textOf(linesOf(blocks, 10_000));
+
+/** Reads the states back from a terminal's text, and checks that it says what was seen and since when. */
+function checkText(surface: string, text: string, signals: readonly ShownSignal[]): void {
+  const message = `${surface}:\n${text}`;
+  const good = signals.filter(({ state }) => state === 'good');
+  const summary = RegExp(`\\b(${good.length} good|${good.map(({ name }) => name).join(', ')}: good)`);
+  assert.match(text, summary, message);
+  for (const { name, state, since, text: seen = '' } of signals) {
+    const [, printed = 'good', time] = RegExp(`${name}: (BAD|unknown) since (\\S+ \\S+) UTC`).exec(text) ?? [];
+    const isUnmeasured = RegExp(`not measured: .*${name}|${name}[a-z, ]*: not measured`).test(text);
+    assert.equal(isUnmeasured ? 'not_measured' : printed.toLowerCase(), state, `${name} in ${message}`);
+    if (since === undefined) continue;
+    assert.equal(`${time?.replace(' ', 'T')}Z`, since, message);
+    const ownLine = text.split('\n').find((line) => RegExp(`${name}: (BAD|unknown) since`).test(line)) ?? '';
+    for (const sentence of seen.split(/(?<=\.) /)) {
+      const count = text.split(sentence).length - 1;
+      assert.ok(ownLine.includes(sentence) ? count === 1 : count > 0, `${count} times "${sentence}" in ${message}`);
+    }
+  }
+}
+
+/** Checks the surfaces of one process, and returns its signals. */
+async function checkSignals(state: ProcessState): Promise<readonly ShownSignal[]> {
+  const [overview, status] = [await overviewAt(state), await statusOf(state)];
+  const ring = overview.rings[0] as RingOverview;
+  const { signals = [], verdict } = ring;
+  assert.deepEqual(
+    signals.map(({ name }) => name),
+    SIGNAL_NAMES,
+  );
+  checkText('status', screenOf([verdict.text, ...summaryOf(status, overview, { admin: '' }).flat()]), signals);
+  checkText('watch', screenOf([verdict.text, ...ringView(ring, overview)]), signals);
+  checkText('watch in a pipe', textOf(createChanges()({ kind: 'overview', overview })), signals);
+  if (status.gateway !== undefined) {
+    const parts = gatewayParts(fieldsOf(status.gateway), overview, {}, 0);
+    checkText('status --verbose', screenOf([verdict.text, ...parts.flat()]), signals);
+    assert.deepEqual(overview.gateway?.cluster?.rings.rows[0]?.signals, signals, 'the table of all rings');
+  }
+  const states = statesOf(signals);
+  if (states.some((one) => one.endsWith(' bad'))) assert.equal(exitCodeOf(overview, {}), 2, 'the exit code');
+  else assert.equal(exitCodeOf(overview, {}), states.includes('harm unknown') ? 4 : 0, 'the exit code');
+  return signals;
+}
+
+t.test('every surface shows the same signals', async (t) => {
+  const symptoms = fc.subarray(ALL_SYMPTOMS, { maxLength: 2 });
+  const causes = fc.subarray<Trouble>(['cut_off', 'split', 'merged'], { maxLength: 1 });
+  const nodes = fc.array(fc.record({ symptoms, causes }), { minLength: 1, maxLength: 2 });
+  const pods = [...mock.ring('a', 2), mock.played(gatewayPod('node-1', { status: mock.READY }))];
+  const property = fc.asyncProperty(nodes, async (given) => {
+    const fences = given.map((one, i) => fenceWithSymptoms(one.symptoms, one.causes, i));
+    for (const fence of fences) await checkSignals(processOf(fence));
+    const { object, gateways } = await overNodes(fences);
+    const { signals = [] } = object;
+    for (const gateway of gateways) assert.deepEqual(statesOf(await checkSignals(gateway)), statesOf(signals));
+
+    const { metadata, status } = mock.ringObject('a', 'enforce') as { metadata: object; status: object };
+    const report = await check(t, { pods, gossiprings: [{ metadata, status: { ...object, ...status } }] });
+    assert.deepEqual(report.rings[0]?.signals, signals, 'check --json');
+    checkText('check', screenOf(formatReport(report, undefined)), signals);
+    const isFailing = statesOf(signals).some((one) => one.endsWith(' bad') || one === 'harm unknown');
+    assert.equal(report.rings[0]?.verdict !== 'well', isFailing, "the check's verdict");
+  });
+  await t.resolves(fc.assert(property, { ...PROPERTY, numRuns: 100, includeErrorInReport: true }));
 });
 
 const PANEL = {

@@ -1,0 +1,69 @@
+/**
+ * Finds out from the leader's Lease whether the GossipRings are current. The leader writes a status only when it
+ * changes, so a GossipRing does not show its own age.
+ */
+import type { Clock } from '../../base/process/clock.ts';
+import { LEASE_MS, PROBLEM_ANNOTATION, RENEW_MS } from '../../inputs/kubernetes/election.ts';
+import { fieldsOf, textOf, textsOf } from '../../inputs/kubernetes/pod.ts';
+import { utcText } from '../../report/findings/words.ts';
+
+/** A change of leader can leave the Lease unchanged for longer than its duration. Gateways allow the same time. */
+export const EXPIRED_AFTER_MS = 2 * LEASE_MS;
+
+/** A working leader renews the Lease within this time. */
+export const REREAD_AFTER_MS = RENEW_MS + 2_000;
+
+/** `why` is a clause, without a full stop. */
+export type LeaseState =
+  | { readonly kind: 'current'; readonly uid: string }
+  | { readonly kind: 'expired' | 'unreadable'; readonly why: string };
+
+/** The Lease as the API server returns it, or the reason why it was not returned. */
+export type LeaseResponse = { readonly lease: unknown } | 'missing' | 'forbidden' | { readonly error: string };
+
+export interface LeaseName {
+  readonly namespace: string;
+  /** The Lease is named after the Helm release. */
+  readonly release: string;
+}
+
+export async function readLeaseState(
+  { namespace, release }: LeaseName,
+  get: () => Promise<LeaseResponse>,
+  clock: Clock,
+): Promise<LeaseState> {
+  const name = `the Lease ${namespace}/${release}`;
+  const first = await get();
+  if (!hasLease(first)) return stateWithout(first, name);
+  const renewed = renewTimeOf(first.lease);
+  const renewedMs = Date.parse(renewed);
+  if (Math.abs(clock.wallNow() - renewedMs) <= EXPIRED_AFTER_MS) return stateOfRenewed(first.lease);
+  // This machine's clock may differ from the leader's, so only a second read proves that the Lease has expired.
+  await new Promise<void>((resolve) => clock.after(REREAD_AFTER_MS, resolve));
+  const second = await get();
+  if (!hasLease(second)) return stateWithout(second, name);
+  if (renewTimeOf(second.lease) !== renewed) return stateOfRenewed(second.lease);
+  const since = Number.isNaN(renewedMs) ? 'yet' : `since ${utcText(renewedMs)}`;
+  return { kind: 'expired', why: `no gateway has renewed ${name} ${since}` };
+}
+
+function hasLease(response: LeaseResponse): response is { readonly lease: unknown } {
+  return typeof response === 'object' && 'lease' in response;
+}
+
+function renewTimeOf(lease: unknown): string {
+  return textOf(fieldsOf(fieldsOf(lease)['spec'])['renewTime']);
+}
+
+function stateWithout(response: Exclude<LeaseResponse, { readonly lease: unknown }>, name: string): LeaseState {
+  if (response === 'missing') return { kind: 'expired', why: `${name} does not exist` };
+  if (response === 'forbidden') return { kind: 'unreadable', why: `you lack the RBAC permission to get ${name}` };
+  return { kind: 'unreadable', why: `${name} could not be read: ${response.error}` };
+}
+
+function stateOfRenewed(lease: unknown): LeaseState {
+  const { uid, annotations } = fieldsOf(fieldsOf(lease)['metadata']);
+  const problem = textsOf(annotations)[PROBLEM_ANNOTATION];
+  if (problem === undefined) return { kind: 'current', uid: textOf(uid) };
+  return { kind: 'expired', why: `the leader reports: ${problem}` };
+}
