@@ -13,7 +13,7 @@ export const TIERS = {
   system: { command: 'npm run test:system', minutes: 10 },
   kubernetes: { command: 'npm run test:kubernetes', minutes: 20 },
   long: { command: 'npm run ci:long', minutes: LONG_PARTS.reduce((sum, part) => sum + part.minutes, 0) },
-  soak: { command: 'npm run soak', minutes: 100 },
+  soak: { command: 'npm run soak', minutes: 140 },
 } as const satisfies Record<string, Tier>;
 
 export type TierName = keyof typeof TIERS;
@@ -105,7 +105,7 @@ export const HEAVY = /^test\/(long\/(adoption-|encryption\.)|kubernetes\/rig\/(r
 
 /** These take long. They start first, so that the run does not end with one of them running alone. */
 export const STARTS_FIRST =
-  /^test\/(long\/default-timers|netns\/mesh|proxy\/transparent\/tcp\/same-tests|simulation\/)/;
+  /^test\/(long\/default-timers|interop\/verdicts|netns\/mesh|proxy\/transparent\/tcp\/same-tests|simulation\/)/;
 
 /** The quick tests of these directories must cover every line and function of the same directories in src. */
 export const COVERED = ['core', 'commands/inspect/capture', 'control/adoption/readiness'];

@@ -1,0 +1,111 @@
+/** Real Serf, dskit and Alertmanager members with their default timers, and how to read their member tables. */
+import { randomBytes } from 'node:crypto';
+import { chmodSync } from 'node:fs';
+import { fetchIn } from '../lab/http.ts';
+import type { Host, Lab } from '../lab/lab.ts';
+import type { LabProcess } from '../lab/process.ts';
+import type { Case } from './draw.ts';
+
+/** The apps run as `nobody`, because a fence on a host recognises its app by the user. */
+export const APP_USER = { name: 'nobody', uid: 65_534 } as const;
+export const GOSSIP_PORTS = { serf: 7946, dskit: 7946, alertmanager: 9094 } as const;
+const ALERTMANAGER_API = 'http://127.0.0.1:9093/api/v2';
+const TIMEOUT_MS = 4_000;
+
+export interface App {
+  readonly process: LabProcess;
+  /** Its name in memberlist. */
+  readonly name: string;
+  /** The names of the members that it considers alive, including itself. */
+  alive(): Promise<readonly string[]>;
+  /** Leaves the ring gracefully, and exits. */
+  leave(): Promise<void>;
+}
+
+export interface Launch {
+  readonly lab: Lab;
+  readonly host: Host;
+  /** The addresses to join. */
+  readonly seeds: readonly string[];
+  /** The path of test/interop/dskit-pod, where the app's user can run it. */
+  readonly dskitPod: string;
+}
+
+/** Each member gets enough incompressible state that a push/pull needs full-size packets. */
+export const START_APP: Readonly<Record<Case['app'], (launch: Launch) => Promise<App>>> = {
+  async serf({ host, seeds }) {
+    const flags = [`-node=${host.name}`, `-bind=${host.ipv4}`, '-log-level=debug', `-tag=filler=${filler(450)}`];
+    const process = host.spawn('serf', ['agent', ...flags, ...seeds.map((seed) => `-retry-join=${seed}`)], APP_USER);
+    await process.waitFor(/Serf agent running/);
+    return {
+      process,
+      name: host.name,
+      // Serf logs every change of its table, and `serf members` would cost a process for each poll.
+      async alive() {
+        const alive = new Set<string>();
+        for (const line of process.lines()) {
+          const [, change, name = ''] = /serf: EventMember(Join|Leave|Failed): (\S+)/.exec(line) ?? [];
+          if (change === 'Join') alive.add(name);
+          else alive.delete(name);
+        }
+        return [...alive];
+      },
+      leave: () => process.kill('SIGINT'),
+    };
+  },
+
+  async dskit({ host, seeds, dskitPod }) {
+    const env = { INGESTER_FLAGS: '-ingester.final-sleep=0s -ingester.min-ready-duration=0s' };
+    const process = host.spawn(dskitPod, [host.name, host.name, host.ipv4, ...seeds], { uid: APP_USER.uid, env });
+    await process.waitFor(/instance not found in ring|auto-joining cluster|joining memberlist cluster/);
+    return {
+      process,
+      name: host.name,
+      alive: async () => (await getJson<{ alive: string[] }>(host, 'http://127.0.0.1:3200/')).alive,
+      leave: () => process.kill('SIGTERM'),
+    };
+  },
+
+  async alertmanager({ lab, host, seeds }) {
+    const storage = lab.directory(`${host.name}-data`);
+    chmodSync(storage, 0o777);
+    const config = lab.file(`${host.name}.yml`, 'route: {receiver: none}\nreceivers: [{name: none}]\n');
+    const flags = [
+      `--config.file=${config}`,
+      `--storage.path=${storage}`,
+      '--web.listen-address=127.0.0.1:9093',
+      `--cluster.listen-address=${host.ipv4}:${GOSSIP_PORTS.alertmanager}`,
+      '--log.level=debug',
+      ...seeds.map((seed) => `--cluster.peer=${seed}:${GOSSIP_PORTS.alertmanager}`),
+    ];
+    const process = host.spawn('prometheus-alertmanager', flags, APP_USER);
+    await process.waitFor(/Listening on|msg=Listening/);
+    await fetchIn(host, `${ALERTMANAGER_API}/silences`, { json: silence() });
+    type Status = { cluster: { name: string; peers?: { name: string }[] } };
+    const cluster = async () => (await getJson<Status>(host, `${ALERTMANAGER_API}/status`)).cluster;
+    return {
+      process,
+      name: (await cluster()).name,
+      alive: async () => ((await cluster()).peers ?? []).map(({ name }) => name),
+      leave: () => process.kill('SIGTERM'),
+    };
+  },
+};
+
+async function getJson<T>(host: Host, url: string): Promise<T> {
+  return JSON.parse(await fetchIn(host, url, { timeoutMs: TIMEOUT_MS })) as T;
+}
+
+function filler(length: number): string {
+  return randomBytes(length).toString('base64url').slice(0, length);
+}
+
+function silence(): object {
+  return {
+    matchers: [{ name: 'job', value: filler(8), isRegex: false }],
+    startsAt: new Date().toISOString(),
+    endsAt: new Date(Date.now() + 3_600_000).toISOString(),
+    createdBy: 'test',
+    comment: filler(1_500),
+  };
+}
