@@ -19,6 +19,8 @@ import type { FenceParts } from './parts.ts';
  * How long an app may take to open its gossip port before the port counts as unused, unless memory.window is shorter.
  */
 export const START_WITHIN_MS = 30_000;
+/** The readiness checks notice within this time that the app has opened its port. */
+const NOTICED_WITHIN_MS = 3_000;
 
 /**
  * While its app's gossip port is unused, a fence copies the stage of the ring's other fences. A stage change from one
@@ -43,6 +45,8 @@ export class UnusedPort {
   readonly #notBeforeMs: number;
   #hasListened: boolean;
   #wasUnused = false;
+  /** When this process first saw the app listen or gossip, unless the state file already said so. */
+  #openedMs = Number.NEGATIVE_INFINITY;
 
   /**
    * `before` is the ring data from the state file. Earlier Ringfence releases did not store `appPort`. So the port also
@@ -65,9 +69,18 @@ export class UnusedPort {
    */
   state(): RingMemory['appPort'] {
     const { path, inspection, env } = this.#fence;
-    this.#hasListened ||= path.appUp() === true || inspection.gossip?.appLabel() !== undefined;
+    if (!this.#hasListened && (path.appUp() === true || inspection.gossip?.appLabel() !== undefined)) {
+      this.#hasListened = true;
+      this.#openedMs = env.clock.now();
+    }
     if (this.#hasListened) return 'used';
     return path.isPortClosed() && env.clock.now() >= this.#notBeforeMs ? 'unused' : undefined;
+  }
+
+  /** Whether the app still has time to open its gossip port for the first time, or opened it moments ago. */
+  isAppStarting(): boolean {
+    const nowMs = this.#fence.env.clock.now();
+    return nowMs < this.#notBeforeMs && (this.state() !== 'used' || nowMs - this.#openedMs < NOTICED_WITHIN_MS);
   }
 
   isUnused(): boolean {

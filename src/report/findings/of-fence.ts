@@ -69,7 +69,9 @@ export function fencesFindings(
 
 export function problemsOf(fence: FenceState, { notReady, notForwarding = notReady }: FenceSurroundings): Finding[] {
   const { config, tls, inspection, adoption, labelModes } = fence;
-  const whyNotReady = adoption.unusedPort.isIdle() ? notForwarding : notReady;
+  // Every rollout has pods whose fence runs before their app does.
+  const expectsApp = !adoption.unusedPort.isIdle() && !adoption.unusedPort.isAppStarting();
+  const whyNotReady = expectsApp ? notReady : notForwarding;
   const tlsProblem = tls.problem();
   const keysProblem = inspection.keys.problem();
   const failedJoins = adoption.joinsWithoutKeys();

@@ -40,7 +40,9 @@ export interface StateChange {
 /** The app has never opened its gossip port. */
 export const IDLE: StateChange = {
   path: { appUp: () => false },
-  adoption: { unusedPort: { isUnused: () => true, isIdle: () => true, ringStages: () => [] } },
+  adoption: {
+    unusedPort: { isUnused: () => true, isIdle: () => true, isAppStarting: () => false, ringStages: () => [] },
+  },
 };
 
 /** `fence` with the change. */
@@ -132,7 +134,7 @@ export function fenceState(change: StateChange = {}): { readonly fence: FenceSta
       unreachable: () => [],
       lastCutOffMs: () => 0,
       loneApp: { isIsolated: () => false, unmet: () => [] },
-      unusedPort: { isUnused: () => false, isIdle: () => false, ringStages: () => [] },
+      unusedPort: { isUnused: () => false, isIdle: () => false, isAppStarting: () => false, ringStages: () => [] },
       own: { has: () => true, port: 7946 },
       rejoin: async () => [],
       recheckFences: async () => false,

@@ -51,6 +51,18 @@ t.test('the port is unused once the app has had time to start, until the app lis
   t.equal(port.state(), 'used', 'an app that has stopped is not idle');
 });
 
+t.test('the app is starting until shortly after it listens, or until its time is up', async (t) => {
+  const [prompt, late] = [stand(), stand()];
+  t.ok(prompt.port.isAppStarting());
+  prompt.world.isUp = true;
+  t.ok(prompt.port.isAppStarting(), 'the readiness checks may not have noticed yet');
+  await prompt.clock.pass(3_000);
+  t.notOk(prompt.port.isAppStarting());
+  await late.clock.pass(START_WITHIN_MS);
+  t.notOk(late.port.isAppStarting());
+  t.notOk(stand({ before: { appPort: 'used' } }).port.isAppStarting(), 'only the fence has restarted');
+});
+
 t.test('gossip from the app counts, also if no check has seen it listen', async (t) => {
   const { clock, port, world } = stand();
   world.appLabel = { labelState: 'none' };

@@ -17,7 +17,7 @@ t.test('a ring that has only idle pods is not called protected', async (t) => {
   matches(t, (await overviewAt(processOf(idleFence('enforce')))).verdict, { code: 'idle', kind: 'no_merge_seen' });
 });
 
-t.test('an idle app is no problem, but missing kernel rules are', async (t) => {
+t.test('an idle or starting app is no problem, but missing kernel rules are', async (t) => {
   const problems = async (fence: ReturnType<typeof idleFence>, path: readonly string[]) => {
     const state = { ...processOf(fence), notReady: () => [...path, 'no app'], notForwarding: () => path };
     return (await overviewAt(state)).rings[0]?.problems;
@@ -26,4 +26,8 @@ t.test('an idle app is no problem, but missing kernel rules are', async (t) => {
   matches(t, await problems(idleFence('enforce'), ['no rules']), [/no rules/]);
   const stopped = changed(troubledFence('enforce', []), { path: { appUp: () => false } });
   matches(t, await problems(stopped, []), [/no app/]);
+  const unusedPort = { ...stopped.adoption.unusedPort, isAppStarting: () => true };
+  const starting = changed(stopped, { adoption: { unusedPort } });
+  t.strictSame(await problems(starting, []), []);
+  matches(t, await problems(starting, ['no rules']), [/no rules/]);
 });
