@@ -12,6 +12,8 @@ export const FAILING_MS = {
   span: 25_000,
   /** Gossip from a member proves that it is running only if it arrives this long after the first failure. */
   inFlight: 5_000,
+  /** A member that is down is suspected sooner than this. One that stays alive for longer is reached by others. */
+  unsuspected: 45_000,
   /** Failures are reported for this long after the last one, which covers two of Alertmanager's push/pull intervals. */
   reported: 130_000,
   /** The app picks its push/pull partners at random, so two failures with one member can be this far apart. */
@@ -73,6 +75,7 @@ export class FailedExchanges {
       failures.name = member.name;
       const heardMs = member.lastHeardMs ?? 0;
       if (heardMs >= failures.firstMs + FAILING_MS.inFlight) failures.runningMs ??= heardMs;
+      if (member.state === 'alive' && nowMs - failures.firstMs >= FAILING_MS.unsuspected) failures.runningMs ??= nowMs;
     }
   }
 

@@ -37,6 +37,12 @@ t.test('every kind of failure counts if the member runs in between', async (t) =
     t.strictSame(failingAfter(twice(failure)), ['a'], failure);
 });
 
+t.test('a member that is never heard counts as running if it stays alive for long', async (t) => {
+  const rejectedAt = (...seconds: number[]) => failingAfter(seconds.map((second) => [second, 'a', 'rejected']));
+  t.strictSame(rejectedAt(0, 30, 44, 45), []);
+  t.strictSame(rejectedAt(0, 30, 45, 46), ['a']);
+});
+
 t.test('failures end with a success, with the member, or with time', async (t) => {
   t.strictSame(failingAfter([...twice('reset'), [40, 'b', 'completed']]), ['a'], 'not with another member');
   for (const event of ['completed', 'dead', 'renamed'] as const)
