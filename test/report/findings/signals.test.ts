@@ -4,14 +4,17 @@ import type { FenceState } from '../../../src/control/fence/state.ts';
 import type { NodeFacts } from '../../../src/modes/leader/ring-facts.ts';
 import { UNREADY_AFTER_MS } from '../../../src/modes/leader/ring-signals.ts';
 import type { RingOverview } from '../../../src/report/admin/overview/model.ts';
+import { FAILURE_UNEXPLAINED_MS } from '../../../src/report/findings/signals/of-members.ts';
 import { STALE_AFTER_MS } from '../../../src/report/findings/signals/of-setup.ts';
 import { SIGNAL_NAMES } from '../../../src/report/findings/signals/signal.ts';
 import { FINDING_CODES, FINDINGS } from '../../../src/report/findings/table.ts';
 import { createMetrics } from '../../../src/report/metrics/metrics.ts';
 import { changed, type StateChange } from '../../control/fence/state-kit.ts';
+import { alive, dead, frame } from '../../core/gossip/frames.ts';
 import { matches } from '../../matches.ts';
 import { gatewayState } from '../admin/gateway-state.ts';
 import { processOf } from '../admin/helpers.ts';
+import { fedFence } from '../admin/overview/fed-fence.ts';
 import { objectOf, overNodes, overviewAt, RING, SILENT, type Trouble, troubledFence } from './scenes.ts';
 
 const NOW_MS = troubledFence('enforce', []).context.now();
@@ -56,6 +59,22 @@ t.test('a ring is healthy only if every signal is good', async (t) => {
     const ring = await ringAt(fenceWith(change));
     t.strictSame([ring.verdict.code, ...notGood(ring)], expected);
   }
+});
+
+t.test('without a list of members, one that fails without leaving is unknown for a while', async (t) => {
+  const after = async (accuser: string, ms: number) => {
+    const fence = fedFence({ stage: 'enforce', app: 0 });
+    fence.pass(60_000);
+    fence.hear(alive('prod-7', '10.0.0.7'));
+    const peer = { address: '10.0.0.7', port: 7946 };
+    fence.inspection.gossip?.frame(frame({ atMs: fence.context.now(), peer }), undefined);
+    fence.hear(dead('prod-7', 1, accuser));
+    fence.pass(ms);
+    return notGood(await ringAt(fence));
+  };
+  t.strictSame(await after('prod-1', 90_000), ['members unknown']);
+  t.strictSame(await after('prod-1', FAILURE_UNEXPLAINED_MS), []);
+  t.strictSame(await after('prod-7', 90_000), [], 'it has left');
 });
 
 t.test('a bad signal says what was seen, between whom, since when, and what to check', async (t) => {

@@ -13,6 +13,9 @@ import type { Measurement } from './signal.ts';
  */
 const SUSPECTED_WITHIN_MS = 30_000;
 
+/** How long a member's failure leaves `members` unknown, if no list says whether the member should still exist. */
+export const FAILURE_UNEXPLAINED_MS = 300_000;
+
 export function measureMembers(reading: RingReading): Measurement {
   const whyUnread = whyGossipUnread(reading);
   if (whyUnread !== undefined) return { state: 'not_measured', text: whyUnread };
@@ -29,10 +32,30 @@ export function measureMembers(reading: RingReading): Measurement {
   const absent = seenBy(reading, ({ absent }) => absent).filter(({ address }) => missing.has(address));
   const lasting = absent.filter(({ sinceMs }) => reading.nowMs - sinceMs >= ABSENT_AFTER_MS);
   const reported = lasting.length > 0 ? lasting : absent;
-  if (reported.length === 0) return GOOD;
+  if (reported.length === 0) return measureUnlistedFailures(reading);
   const described = describePeers(reading, reported);
   const text = `Not alive in the member table of ${nameList(reported.map(({ app }) => app))}: ${nameList(described.peers)}.`;
   return { state: lasting.length > 0 ? 'bad' : 'unknown', text, ...described };
+}
+
+/**
+ * Without DNS or a list of pods, a member that was declared dead without leaving may have been removed, or may be
+ * running where the others cannot reach it.
+ */
+function measureUnlistedFailures(reading: RingReading): Measurement {
+  if (reading.lowest.config.sources.length > 0) return GOOD;
+  const foreign = foreignNames(reading);
+  const taken = new Set(reading.members.filter(isPresent).map(({ member }) => member.address));
+  const failed = reading.members.flatMap(({ member }) => {
+    const { name, address, state, stateSinceMs: sinceMs } = member;
+    if (state !== 'dead' || reading.nowMs - sinceMs >= FAILURE_UNEXPLAINED_MS) return [];
+    const isOurs = member.lastHeardMs !== undefined && !foreign.has(name) && reading.lowest.admission.admits(address);
+    return isOurs && !taken.has(address) ? { name, address, sinceMs } : [];
+  });
+  if (failed.length === 0) return GOOD;
+  const described = describePeers(reading, failed);
+  const text = `Declared dead without leaving the ring: ${nameList(described.peers)}. Without admit.dns or admit.pods, the fence cannot tell a removed member from an unreachable one.`;
+  return { state: 'unknown', text, ...described };
 }
 
 /**
