@@ -6,6 +6,7 @@ import type { FailedDial, FinishedExchange, Rejection } from '../../proxy/contra
 import { isAtForeignAddress } from '../adoption/readiness/ownership.ts';
 import { knowsMembers, whyUnreadable } from '../adoption/readiness/situation.ts';
 import { AbsentMembers, isExpectedToGossip } from '../health/absent-members.ts';
+import type { AffectedPeer } from '../health/affected-peer.ts';
 import { type BlockedPeer, BlockedPeers, blockedPeerOf } from '../health/blocked-peers.ts';
 import { FailedExchanges } from '../health/failed-exchanges.ts';
 import { type FailedJoin, FailedJoins } from '../health/failed-joins.ts';
@@ -68,6 +69,7 @@ export class SymptomWatch {
       absent: this.#absent.all(),
       failingPeers: this.#exchanges.failing(nowMs),
       failedJoins: this.#failedJoins(nowMs),
+      retriedPings: this.#retriedPings(nowMs),
       blocked: this.#blockedPeers(nowMs),
     };
   }
@@ -93,6 +95,16 @@ export class SymptomWatch {
     return joins
       .filter(({ address }) => !own.has(address) && !departed.has(address))
       .filter(({ address, result }) => result !== 'completed' || unanswered.has(address));
+  }
+
+  #retriedPings(nowMs: number): readonly AffectedPeer[] {
+    const retries = this.#fence.inspection.gossip?.pingRetries.lasting(nowMs) ?? [];
+    if (retries.length === 0) return [];
+    const members = this.#adoption.identity.otherMembers().filter(isAliveOrSuspect);
+    const names = new Map(members.map(({ address, name }) => [address, name]));
+    return retries.flatMap(({ address, sinceMs }) =>
+      names.has(address) ? { name: names.get(address), address, sinceMs } : [],
+    );
   }
 
   #blockedPeers(nowMs: number): readonly BlockedPeer[] {

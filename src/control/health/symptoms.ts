@@ -8,5 +8,7 @@ export interface Symptoms {
   readonly absent: readonly AffectedPeer[];
   readonly failingPeers: readonly FailingPeer[];
   readonly failedJoins: readonly FailedJoin[];
+  /** The live members to which the app keeps retrying its pings over TCP. */
+  readonly retriedPings: readonly AffectedPeer[];
   readonly blocked: readonly BlockedPeer[];
 }

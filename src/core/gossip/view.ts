@@ -60,6 +60,7 @@ import { type MergeWarning, mergeWarnings } from './merge/warnings.ts';
 import { type Contact, contactOf, OpenJoins } from './open-joins.ts';
 import { type IsUnfenced, OtherPorts } from './other-ports.ts';
 import type { GossipedPartitionRing } from './partition-rings.ts';
+import { PingRetries } from './ping-retries.ts';
 import { SecondAddresses } from './second-addresses.ts';
 import { ANY_PORT, SenderTable } from './senders.ts';
 import { Suspicions } from './suspicions.ts';
@@ -207,6 +208,7 @@ export class GossipView {
   /** The joins that went through an address that belongs to no member. */
   readonly indirectJoins: IndirectJoins;
   readonly lostDatagrams: LostDatagrams;
+  readonly pingRetries: PingRetries;
   readonly wrongAddresses: WrongAddresses;
   readonly suspicions: Suspicions;
   /**
@@ -282,6 +284,7 @@ export class GossipView {
     this.#secondAddresses = new SecondAddresses(members, limits.members);
     this.indirectJoins = new IndirectJoins(members);
     this.lostDatagrams = new LostDatagrams(limits.members);
+    this.pingRetries = new PingRetries(limits.members);
     this.wrongAddresses = new WrongAddresses(members, isLocal, limits.members);
     this.suspicions = new Suspicions(members, limits.members);
     this.#addressRules = trackAddressRules(members, foreign, merge, () => this.#identity);
@@ -328,6 +331,7 @@ export class GossipView {
     if (message.type === 'ping' && byApp) {
       this.#members.app.show(message.SourceNode);
       this.lostDatagrams.pinged(source);
+      this.pingRetries.pinged(source);
     }
     if (message.type === 'ping') this.wrongAddresses.ping(source, message);
     if (message.type === 'ping' && this.#members.get(message.SourceNode)?.address === addressText(message.SourceAddr))

@@ -154,7 +154,7 @@ export function fenceState(change: StateChange = {}): { readonly fence: FenceSta
         removable: unknown,
       },
     },
-    symptoms: { read: () => ({ absent: [], failingPeers: [], failedJoins: [], blocked: [] }) },
+    symptoms: { read: () => ({ absent: [], failingPeers: [], failedJoins: [], retriedPings: [], blocked: [] }) },
     counterBuffers: () => [buffer],
   };
   return { fence: changed(fence, change), counters: createCounters(buffer) };

@@ -49,6 +49,7 @@ t.test('a ring is healthy only if every signal is good', async (t) => {
     [{ path: { appUp: () => false } }, 'signal_unknown', 'members unknown'],
     [STALLS, 'exchanges_failing', 'exchanges bad'],
     [{ symptoms: { failedJoins: [{ ...PEER, result: 'closed' }] } }, 'exchanges_failing', 'exchanges bad'],
+    [{ symptoms: { retriedPings: [PEER] } }, 'signal_unknown', 'exchanges unknown'],
     [blocked(true), 'member_blocked', 'harm bad'],
     [blocked(false), 'joiner_blocked', 'harm unknown'],
     [{ path: { whyTaken: () => 'a mesh intercepts the port' } }, 'gossip_unfenced', 'coverage bad'],

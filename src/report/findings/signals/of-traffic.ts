@@ -35,7 +35,7 @@ export function measureExchanges(reading: RingReading): Measurement {
   const [first] = failing;
   if (first === undefined) {
     const whyNot = whyGossipUnread(reading) ?? whyConnectionsUnseen(reading);
-    return whyNot === undefined ? GOOD : { state: 'not_measured', text: whyNot };
+    return whyNot === undefined ? measurePings(reading, foreign) : { state: 'not_measured', text: whyNot };
   }
   const described = describePeers(reading, failing);
   const apps = nameList(failing.map(({ app }) => app).sort());
@@ -45,6 +45,16 @@ export function measureExchanges(reading: RingReading): Measurement {
       ? `${apps} tried to join ${peers}, and still knows no other member.`
       : `Connections from ${apps} to ${peers} keep failing.`;
   return { state: 'bad', text: `${what} The last attempt ${RESULT_TEXTS[first.result]}.`, ...described };
+}
+
+/** On a slow link the acks are merely late, and gossip works. So retried pings leave the signal unknown, not bad. */
+function measurePings(reading: RingReading, foreign: ReadonlySet<string>): Measurement {
+  const retried = seenBy(reading, ({ retriedPings }) => retriedPings).filter(({ name = '' }) => !foreign.has(name));
+  if (retried.length === 0) return GOOD;
+  const described = describePeers(reading, retried);
+  const apps = nameList(retried.map(({ app }) => app).sort());
+  const text = `UDP pings from ${apps} to ${nameList(described.peers)} keep timing out, and are retried over TCP. Check for packet loss, latency, and firewalls that block UDP.`;
+  return { state: 'unknown', text, ...described };
 }
 
 function whyConnectionsUnseen({ fences }: RingReading): string | undefined {
