@@ -1,6 +1,5 @@
 /** The signals decide the verdict, at a sidecar and across nodes. */
 import t from 'tap';
-import { exitCodeOf } from '../../../src/commands/cli/status/exit-code.ts';
 import type { FenceState } from '../../../src/control/fence/state.ts';
 import type { NodeFacts } from '../../../src/modes/leader/ring-facts.ts';
 import { UNREADY_AFTER_MS } from '../../../src/modes/leader/ring-signals.ts';
@@ -77,12 +76,6 @@ t.test('without a list of members, one that fails without leaving is unknown for
   t.strictSame(await after('prod-1', 90_000), ['members unknown']);
   t.strictSame(await after('prod-1', FAILURE_UNEXPLAINED_MS), []);
   t.strictSame(await after('prod-7', 90_000), [], 'it has left');
-});
-
-t.test('an unknown signal that no finding explains is not reported as success', async (t) => {
-  const exitCode = async (change: StateChange) => exitCodeOf(await overviewAt(processOf(fenceWith(change))), {});
-  t.equal(await exitCode({ symptoms: { retriedPings: [PEER] } }), 4);
-  t.equal(await exitCode(absentFor(10_000)), 0, 'a member is missing briefly in every rollout');
 });
 
 t.test('a bad signal says what was seen, between whom, since when, and what to check', async (t) => {

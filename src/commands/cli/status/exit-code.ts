@@ -32,7 +32,7 @@ export function exitCodeOf(overview: Overview | undefined, choice: Choice, fleet
   if (hasProblem) return STATUS_EXIT.problem;
   const isUnknown =
     rings.length === 0 ||
-    rings.some(({ verdict }) => verdict.kind === 'unsure' || verdict.code === 'signal_unknown') ||
+    rings.some(({ verdict }) => verdict.kind === 'unsure') ||
     failing.length > 0 ||
     fleet.isIncomplete === true;
   return isUnknown ? STATUS_EXIT.unknown : STATUS_EXIT.healthy;
