@@ -114,3 +114,28 @@ t.test('after auto has stepped back, the GossipRing drops its advice once that i
   matches(t, said.whole, /^Protection is reduced.* Give every member a fence/);
   matches(t, said.fenced, /^Protection is reduced.* Every member has a fence again/);
 });
+
+t.test('gateways that have lost the API server do not call the ring healthy, also after a restart', async (t) => {
+  const said = { briefly: '', lost: '', restarted: '', back: '' };
+  await play('lost', async (world, ring) => {
+    world.apiRoute.cut();
+    await world.sleep(20 * SECOND_MS);
+    said.briefly = await status(world, ring);
+    await world.sleep(70 * SECOND_MS);
+    said.lost = await status(world, ring);
+    for (const gateway of world.gateways) gateway.process?.kill();
+    await Promise.all(world.gateways.map((gateway) => gateway.startContainer()));
+    await world.sleep(90 * SECOND_MS);
+    said.restarted = await status(world, ring);
+    world.apiRoute.isUp = true;
+    await world.sleep(60 * SECOND_MS);
+    said.back = await status(world, ring);
+  });
+  const isStale = /is out of date\. No recent response from the API server/;
+  matches(t, said, {
+    briefly: /healthy and protected/,
+    lost: isStale,
+    restarted: isStale,
+    back: /healthy and protected/,
+  });
+});

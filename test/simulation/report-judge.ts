@@ -1,5 +1,6 @@
 /** What the GossipRing and the gateways may report at one moment, given what the members themselves have noticed. Pure. */
 
+import type { ShownSignal } from '../../src/report/admin/overview/model.ts';
 import { rowOf } from '../../src/report/findings/finding.ts';
 import { NETWORK_CODES } from '../days/judge.ts';
 import type { Protocol } from './model/firewall.ts';
@@ -41,7 +42,11 @@ export interface Block {
 /** What the GossipRing or one gateway says about a ring. */
 export interface Report {
   readonly source: string;
+  /** The kind of its verdict. */
+  readonly kind?: string | undefined;
+  /** Whether `status --exit-code` would exit with 0 for that verdict. */
   readonly isHealthy: boolean;
+  readonly signals?: readonly ShownSignal[] | undefined;
   readonly findings: readonly { readonly code: string; readonly text: string }[];
 }
 

@@ -6,15 +6,22 @@ import { foreignersIn, type Sight } from '../days/judge.ts';
 import type { Cluster } from './cluster.ts';
 import type { AppPod } from './model/pod.ts';
 import type { SimulatedProcess } from './model/process.ts';
-import { judgeReports, type Report } from './report-judge.ts';
+import { judgeReports, REPORTED_WITHIN_MS, type Report } from './report-judge.ts';
 import type { SimulatedRing } from './ring.ts';
 import { NETWORK_KINDS, type SceneKind, type SceneRound, STAGE_KINDS } from './scene.ts';
+import { hasLasted, judgeSignals } from './signal-judge.ts';
 
 /** As often as the leader asks the gateways. */
 const SAMPLE_MS = 5_000;
 
 /** These can lower a ring's stage, or leave a new member without a fence, for which `auto` lowers it. */
 const LOWERING_KINDS: readonly SceneKind[] = [...STAGE_KINDS, 'lose-image'];
+
+/** These can keep a gateway from reporting, or make a fence reject the ring's own members, for more than a moment. */
+const TAMPERING_KINDS: readonly SceneKind[] = [
+  ...(['lose-gateway', 'lose-image', 'lose-api', 'cut-power', 'upgrade', 'uninstall'] as const),
+  ...(['command', 'lower', 'annotate-pod'] as const),
+];
 
 export class ReportWatch {
   /** The first faults of each ring. Later ones usually repeat them. */
@@ -61,7 +68,11 @@ export class ReportWatch {
         gatewaysUpSinceMs: this.#gatewaysUpSinceMs,
         mayCutOff: this.#has(ring, LOWERING_KINDS),
       };
-      const faults = [...judgeReports(moment), ...this.#loweredStages(ring)];
+      const faults = [
+        ...judgeReports(moment),
+        ...judgeSignals({ ...moment, ...this.#trackProblems(ring, sight) }),
+        ...this.#loweredStages(ring),
+      ];
       if (faults.length === 0 || this.faults.has(ring)) continue;
       this.faults.set(ring, faults);
       world.log('judge', `${ring.name}: ${faults.join('; ')}`);
@@ -93,6 +104,21 @@ export class ReportWatch {
     return sinceMs;
   }
 
+  /** Call it after `#trackTables`. The ring keeps the record, because a signal can outlast a round. */
+  #trackProblems(ring: SimulatedRing, { fenced }: Sight): SimulatedRing['problems'] {
+    const { nowMs } = this.#cluster.world;
+    const { problems, symptoms, lastBlock } = ring;
+    const isIncomplete = symptoms.some(({ atMs, kind }) => kind === 'missing' && atMs === nowMs);
+    problems.incompleteSinceMs = isIncomplete ? (problems.incompleteSinceMs ?? nowMs) : undefined;
+    const recent = symptoms.filter(({ atMs }) => nowMs - atMs <= REPORTED_WITHIN_MS);
+    const { living, remains } = foreignersIn(fenced, 0);
+    const isBlocked = lastBlock !== undefined && lastBlock.endedMs === undefined;
+    const isLasting = hasLasted(recent[0]?.atMs ?? 0, recent.at(-1)?.atMs ?? 0);
+    if (isBlocked || isLasting || living.length + remains.length > 0) problems.troubledMs = nowMs;
+    if (this.#has(ring, TAMPERING_KINDS)) problems.tamperedMs = nowMs;
+    return problems;
+  }
+
   /** A network fault must not lower a stage, even briefly. A new ring starts at `enforce`, and may still be on its way down to its configured stage. */
   #loweredStages(ring: SimulatedRing): readonly string[] {
     if (!this.#has(ring, NETWORK_KINDS) || this.#has(ring, LOWERING_KINDS)) return [];
@@ -115,12 +141,19 @@ function reportsOn(ring: SimulatedRing, { status }: Sight, overviews: readonly O
   const ofGateways = overviews.flatMap(({ title, rings }) =>
     rings
       .filter(({ id }) => id === ring.id)
-      .map(({ verdict, findings = [] }) => ({ source: `the ${title}`, isHealthy: verdict.kind === 'own', findings })),
+      .map(({ verdict, findings = [], signals }) => ({
+        source: `the ${title}`,
+        kind: verdict.kind,
+        findings,
+        signals,
+      })),
   );
   const ofObject = {
     source: 'the GossipRing',
-    isHealthy: status?.verdict === 'Isolated',
+    kind: status?.findings?.kind,
     findings: status?.allFindings ?? [],
+    signals: status?.signals,
   };
-  return [ofObject, ...ofGateways];
+  const isHealthy = (kind: string | undefined) => kind === 'own' || kind === 'no_merge_seen';
+  return [ofObject, ...ofGateways].map((report) => ({ ...report, isHealthy: isHealthy(report.kind) }));
 }

@@ -40,6 +40,8 @@ export class SimulatedRing {
   /** What the fenced members have noticed of each other in this round. */
   symptoms: Symptom[] = [];
   lastBlock: Block | undefined;
+  /** signal-judge.ts describes the fields. */
+  readonly problems = { incompleteSinceMs: undefined as number | undefined, troubledMs: 0, tamperedMs: 0 };
   /** The members that were declared dead in this round, once for each time. */
   #declaredDead: string[] = [];
   readonly #world: World;
