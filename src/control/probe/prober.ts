@@ -337,5 +337,6 @@ function legAfter(
 ): ProbeLeg {
   if (result.outcome === 'answered') return { askedMs, answeredMs: nowMs, answer: result.label, silentSinceMs: 0 };
   const silentSinceMs = before.silentSinceMs === 0 ? askedMs : before.silentSinceMs;
-  return { ...before, askedMs, silentSinceMs };
+  const { answeredMs, answer } = before;
+  return { askedMs, answeredMs, answer, silentSinceMs, ...(result.because === 'absent' && { isUnreachable: true }) };
 }

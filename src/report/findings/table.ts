@@ -1095,7 +1095,7 @@ const ROWS = {
     title: 'UNLABELLED GOSSIP REJECTED',
     say: ({ who, frames, spanMs, more }: { who: string; frames: number; spanMs: number; more: number }) =>
       sentences(
-        `${who} is on the allowlist, but sent ${trafficText(frames)} without the cluster label in the last ${spanText(spanMs)}. It has no fence, or its fence is below stage label.`,
+        `${who} is on the allowlist, but sent ${trafficText(frames)} without the cluster label in the last ${spanText(spanMs)}. It may have no fence, a fence below stage label, or gossip that bypasses its fence.`,
         more > 0 && `The same applies to ${some(more, 'more address', 'more addresses')}.`,
       ),
   },

@@ -187,7 +187,7 @@ t.test('the status has the next step, and says loudly what is not protected', as
   t.strictSame(status?.adoption.next?.against, [
     '10.0.0.9: is in DNS, but has never appeared in gossip',
     'b 10.0.0.2: has not been probed with a labelled ping yet',
-    'tempo-\\x1b1 10.0.0.1: drops labelled pings on UDP',
+    'tempo-\\x1b1 10.0.0.1: does not respond to labelled pings over UDP',
   ]);
   matches(t, status?.notes, [
     /^NOT PROTECTED YET: stage accept/,

@@ -26,6 +26,8 @@ export interface ProbeLeg {
   readonly answer: 'own' | 'none' | undefined;
   /** When the first of the currently unanswered pings was sent, or 0 while the member responds. */
   readonly silentSinceMs: number;
+  /** Set if the last ping could not even connect, which says nothing about the cluster label. */
+  readonly isUnreachable?: true;
 }
 
 /** The results of labelled pings to one `address:port`. */

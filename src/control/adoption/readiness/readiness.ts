@@ -560,7 +560,6 @@ function checkAllowlisted(row: Evidence, situation: Situation): Objection | unde
 
 function checkAcceptsLabel(row: Evidence, situation: Situation): Objection | undefined {
   if (!isMember(row)) return undefined;
-  const { probe } = row;
   const legs = legsOf(row);
   const answered = (leg: ProbeLeg) =>
     leg.silentSinceMs === 0 && leg.answeredMs > 0 && situation.nowMs - leg.answeredMs <= situation.answerLifeMs;
@@ -586,8 +585,15 @@ function checkAcceptsLabel(row: Evidence, situation: Situation): Objection | und
     // A fence at observe sends no pings.
     return situation.stage === 'observe' ? objection : endingWithAnswer(objection, situation);
   }
-  const only = silent.length === legs.length ? '' : silent[0] === probe?.packet ? ' on UDP' : ' on TCP';
-  return objectionTo(row, 'drops_labelled', only === '', `drops labelled pings${only}${suffix}`);
+  return objectionTo(row, 'drops_labelled', silent.length === legs.length, `${silenceText(row)}${suffix}`);
+}
+
+/** Silence shows that a member drops the cluster label only if it accepts connections and answers no labelled ping. */
+function silenceText(row: Evidence): string {
+  const answering = legsOf(row).find(({ silentSinceMs }) => silentSinceMs === 0);
+  if (answering !== undefined)
+    return `does not respond to labelled pings over ${answering === row.probe?.packet ? 'TCP' : 'UDP'}`;
+  return row.probe?.stream.isUnreachable ? 'cannot be reached on its gossip port' : 'drops labelled pings';
 }
 
 function legsOf({ probe }: Evidence): readonly ProbeLeg[] {
@@ -666,7 +672,7 @@ function checkSendsLabel(row: Evidence, situation: Situation): Objection | undef
 function checkStillAcceptsLabel(row: Evidence): Objection | undefined {
   const silent = legsOf(row).map(({ silentSinceMs }) => silentSinceMs);
   if (!isAliveOrSuspect(row) || silent.includes(0) || Math.max(0, ...silent) <= row.ownMs) return undefined;
-  return objectionTo(row, 'drops_labelled', false, 'sent the cluster label earlier, but now drops labelled pings');
+  return objectionTo(row, 'drops_labelled', false, `sent the cluster label earlier, but now ${silenceText(row)}`);
 }
 
 function unlabelledObjection(

@@ -129,8 +129,8 @@ t.test('label: who does not take the label', async (t) => {
         'i 10.0.0.1: its fence is at observe and does not strip the cluster label, so its app drops labelled gossip',
       ],
       ['never_seen', false, '10.0.0.9: is in DNS, but has never appeared in gossip'],
-      ['drops_labelled', false, 'b 10.0.0.1: drops labelled pings on UDP'],
-      ['drops_labelled', false, 'c 10.0.0.1: drops labelled pings on TCP'],
+      ['drops_labelled', false, 'b 10.0.0.1: does not respond to labelled pings over UDP'],
+      ['drops_labelled', false, 'c 10.0.0.1: does not respond to labelled pings over TCP'],
       ['not_asked_yet', false, 'd 10.0.0.1: has not been probed with a labelled ping yet (its fence is starting)'],
       ['not_asked_yet', false, 'e 10.0.0.1: has not been probed with a labelled ping yet, last answered 2 min ago'],
       [
@@ -582,4 +582,13 @@ t.test('an outdated stage blocks the same steps, but a step up is not called uns
     `sent 2 unlabelled packets in the last 60 s (${was('accept')})`,
   ]);
   t.equal(judge('label', 'accept', { fence: outdated('enforce') })[0], 'unsafe', 'only unsafe refuses a step down');
+});
+
+t.test('a member that cannot be reached blocks the step, but is not said to drop the label', async (t) => {
+  const stream = { ...LEG.silent, isUnreachable: true } as const;
+  const step = readiness('label', situation([row({ probe: { packet: LEG.silent, stream }, fence: undefined })]));
+  matches(t, step, {
+    readiness: 'unsafe',
+    against: [{ code: 'drops_labelled', text: 'cannot be reached on its gossip port' }],
+  });
 });
