@@ -24,6 +24,9 @@ const SCENES: Readonly<Record<string, string>> = {
   'the emergency command outlives the pods that took it': `
     command logs observe fleet 1 forced then restart logs;
     expect logs observe`,
+  'a step up outlives the pods that took it': `
+    stage-all label;
+    command agents enforce fleet 2 checked then scale agents 0 then expect agents enforce`,
   'the emergency command outlives a moment in which only an annotated pod runs': `
     scale logs 2 then wait 15;
     command logs accept fleet 1 forced then annotate-pod logs label then wait 5 then recycle logs 1 quiet then wait 60`,

@@ -103,16 +103,18 @@ function raisedStage(
   if (configured?.source === 'spec' || isReconfigured) return undefined;
   const configuredEnd = finalStageOf(configured?.stage ?? 'observe');
   const stages = fences.map(({ stage }) => stage);
-  const raised = fences.flatMap(({ stage, isRaised }) => (isRaised ? stage : []));
+  const ofFences = fences.flatMap(({ stage, isRaised }) => (isRaised ? stage : []));
   // A change to the configured stage cancels any manual raise. But until a node receives the new configuration, it
   // still reports its fences as manually raised. To ignore such outdated reports, count a raise as new only if the
   // fence is above every stage in the previous status.
   const previousHighest = highestOf(before?.stages ?? []) ?? configuredEnd;
+  const fleetStage = newCommand?.kind === 'up' ? newCommand.stage : undefined;
+  // The pods that took a `--fleet` command may be gone before the leader learns of it. Their gateways still report it.
+  const raised = ofFences.length === 0 && before !== undefined && fleetStage ? [fleetStage] : ofFences;
   if (before?.raisedTo === undefined && !raised.some((stage) => isBelow(previousHighest, stage))) return undefined;
   // A user may have manually raised some fences to a higher stage. That stage becomes the whole ring's target in two
   // cases: all fences have reached the stage, or a new `--fleet` command asked for it. A fence that missed the command
   // then catches up one stage at a time, with safety checks.
-  const fleetStage = newCommand?.kind === 'up' ? newCommand.stage : undefined;
   const commonStage = raised.find((stage) => stage === lowestOf(stages) || stage === fleetStage);
   const raisedTo = lowestOf([highestOf([configuredEnd, before?.raisedTo, commonStage]), heldAt]) as Stage;
   return [raisedTo, ...stages].some((stage) => isBelow(configuredEnd, stage)) ? raisedTo : undefined;
