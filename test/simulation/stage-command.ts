@@ -48,6 +48,10 @@ export async function runStageCommand(round: RoundState, ring: SimulatedRing, co
   }
   if (stage === 'observe') round.opened.add(ring);
   if (force && !(fleet && isOk)) recordDistance(round, ring, stage);
+  // A lower annotation takes effect whenever its gateway first sees it, which may be after the command.
+  const { podAnnotation = stage } = ring.model;
+  const isAboveAnnotation = STAGES.indexOf(stage) - STAGES.indexOf(podAnnotation) > 1;
+  if (force && isAboveAnnotation && !world.apiRoute.isUp) round.forcedApart.add(ring);
 }
 
 /** Records whether a fence that is forced to `stage` is two stages or more from another one. */
