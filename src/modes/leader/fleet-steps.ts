@@ -103,7 +103,7 @@ export const NO_FLEET_STEP: FleetStep = { kind: 'ended', stage: 'observe', seque
  *
  * If that status has no command, `last` is either the ring's first command, or an old one that was omitted (see
  * NO_FLEET_STEP). It then counts as new only if it raises the stage and cannot cancel a manual step down. Such a
- * command has no effect unless a fence is still raised to its stage.
+ * command can only make the ring advance, with safety checks.
  */
 export function newCommandSince(
   before: Pick<RingStatus, keyof FleetStepFields | 'heldAt'> | undefined,
