@@ -520,7 +520,7 @@ const ROWS = {
     level: 'problem',
     verdict: 'unsure',
     summary: 'A member keeps being marked suspect.',
-    remedy: 'Check for recent stage changes, packet loss and CPU throttling.',
+    remedy: 'Check for stage changes, packet loss and CPU throttling.',
     say: unexplained((ring) => `Members of ${ring} keep being suspected`, 'Members suspected'),
   },
   gossip_unfenced: {
@@ -544,9 +544,19 @@ const ROWS = {
     level: 'warning',
     verdict: 'unsure',
     summary: 'An allowlisted address keeps being rejected.',
-    remedy:
-      "If it is your member, give it a fence with this ring's settings. Otherwise remove it from the allowlist, or correct its join addresses.",
+    remedy: 'If it is yours, give it a fence. Otherwise remove it from the allowlist, or correct its join addresses.',
     say: unexplained((ring) => `Ringfence may be blocking a member of ${ring}`, 'Join blocked'),
+  },
+  health_unknown: {
+    level: 'warning',
+    verdict: 'unsure',
+    summary: 'A signal stays unknown.',
+    remedy: 'The message says why.',
+    say: ({ ring, seen, since }: Unexplained) => ({
+      head: `It is unknown whether ${ring} is healthy`,
+      text: `${seen} This began at ${since}.`,
+      short: 'Health unknown',
+    }),
   },
   members_unknown: {
     makesUnknown: 'members',
@@ -667,6 +677,7 @@ const ROWS = {
       ),
   },
   members_missing: {
+    explains: ['members'],
     hiddenBy: [...FAULTS, 'cut_off', ...DOUBTS],
     level: 'note',
     verdict: 'no_merge_seen',
@@ -687,7 +698,7 @@ const ROWS = {
   signal_unknown: {
     level: 'note',
     verdict: 'no_merge_seen',
-    summary: 'A signal is unknown, as while an app restarts.',
+    summary: 'A signal is briefly unknown.',
     say: ({ ring, seen }: Unexplained) => ({ head: `No merge seen in ${ring}`, text: seen, short: 'No merge seen' }),
   },
   pods_unreported: {
@@ -760,8 +771,7 @@ const ROWS = {
   isolated: {
     level: 'note',
     verdict: 'own',
-    summary:
-      'Every measured signal is good, and every live member is confirmed as yours. This covers gossip and hash rings, not the app itself.',
+    summary: 'All measured signals are good, and all live members are yours. This does not cover the app itself.',
     say: ({ ring, alive, stage }: InRing<{ alive: number; stage: Stage }>) => ({
       head: `Gossip in ${ring} is ${healthyAt(stage)}`,
       text: '',

@@ -36,6 +36,7 @@ const SAMPLES: { readonly [Code in FindingCode]: readonly FactsOf<Code>[] } = {
   gossip_unfenced: [unexplained],
   sources_stale: [unexplained],
   joiner_blocked: [unexplained],
+  health_unknown: [unexplained],
   signal_unknown: [unexplained],
   never_met: [{ ring, who: two }],
   node_silent: [{ ring, nodes: 1, silence: DETAIL }],

@@ -30,7 +30,8 @@ const MEASURES: Readonly<Record<SignalName, (reading: RingReading) => Measuremen
 export function assessHealth(reading: RingReading, detected: readonly Finding[]): RingHealth {
   const ring = reading.cluster;
   const measured = SIGNAL_NAMES.map((name) => signalOf(name, reading, detected));
-  const unexplained = measured.flatMap((signal) => unexplainedFinding(ring, signal, detected) ?? []);
+  const wallMs = wallTime(reading.clock, reading.nowMs);
+  const unexplained = measured.flatMap((signal) => unexplainedFinding(ring, signal, detected, wallMs) ?? []);
   const isHealthy = !measured.some(isInDoubt);
   const alive = reading.members.filter(isPresent).length;
   return {

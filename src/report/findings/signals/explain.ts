@@ -1,4 +1,5 @@
 /** Links signals and findings, as the table of findings describes, and reports the signals that nothing explains. */
+import { ABSENT_AFTER_MS } from '../../../control/health/absent-members.ts';
 import type { ReportedFinding, ReportedSignal } from '../../../control/telemetry/gateway-state.ts';
 import { type Finding, found, rowOf } from '../finding.ts';
 import type { FindingCode } from '../table.ts';
@@ -6,6 +7,9 @@ import { utcText } from '../words.ts';
 import { isInDoubt, SIGNAL_PEERS_MAX, type SignalName, type SignalState } from './signal.ts';
 
 type Explanation = ReportedFinding & Pick<Finding, 'peers' | 'fences'>;
+
+/** Until a missing member makes `members` bad, that signal is unknown. The margin covers the rounding of its start. */
+const BRIEFLY_UNKNOWN_MS = ABSENT_AFTER_MS + 1_000;
 
 /** The finding that reports a bad signal if no other does. */
 const UNEXPLAINED = {
@@ -43,18 +47,21 @@ function worsened(signal: ReportedSignal, findings: readonly Explanation[]): Rep
 }
 
 function explains(finding: ReportedFinding, { name, state }: ReportedSignal): boolean {
+  // A note describes something normal, such as a rollout.
+  if (state === 'bad' && finding.level === 'note') return false;
   const { makesBad, makesUnknown, explains = [] } = rowOf(finding);
   return makesBad === name || explains.some((one) => one === name) || (state === 'unknown' && makesUnknown === name);
 }
 
 /**
  * Returns a finding that makes the signal part of the ring's verdict, unless the signal is good or the verdict already
- * accounts for it. `findings` are the ring's other findings.
+ * accounts for it. `findings` are the ring's other findings, and `wallMs` is the current time.
  */
 export function unexplainedFinding(
   ring: string,
   signal: ReportedSignal & { readonly name: SignalName },
   findings: readonly Finding[],
+  wallMs: number,
 ): Finding | undefined {
   const { name, state, text: seen = '', since = '', peers = [] } = signal;
   if (!isInDoubt(signal)) return undefined;
@@ -63,5 +70,6 @@ export function unexplainedFinding(
   const facts = { ring, seen, since: utcText(Date.parse(since)), who: peers };
   if (state === 'bad') return found(UNEXPLAINED[name], facts, peers.join());
   if (name === 'harm') return found('joiner_blocked', facts, peers.join());
+  if (wallMs - Date.parse(since) > BRIEFLY_UNKNOWN_MS) return found('health_unknown', facts, name);
   return verdicts.length > 0 ? undefined : found('signal_unknown', facts, name);
 }
