@@ -32,7 +32,7 @@ export interface Sight {
   readonly status:
     | Pick<
         RingStatus,
-        'verdict' | 'findings' | 'allFindings' | 'conditions' | 'stage' | 'goal' | 'configured' | 'heldAt'
+        'verdict' | 'findings' | 'allFindings' | 'signals' | 'conditions' | 'stage' | 'goal' | 'configured' | 'heldAt'
       >
     | undefined;
   /** A heartbeat from before this second does not show that gossip arrives. */

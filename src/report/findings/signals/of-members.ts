@@ -15,6 +15,8 @@ const SUSPECTED_WITHIN_MS = 30_000;
 
 /** How long a member's failure leaves `members` unknown, if no list says whether the member should still exist. */
 export const FAILURE_UNEXPLAINED_MS = 300_000;
+/** A replacement may join before the others have noticed the crash, which usually takes less than this. */
+const DECLARED_DEAD_WITHIN_MS = 30_000;
 
 export function measureMembers(reading: RingReading): Measurement {
   const whyUnread = whyGossipUnread(reading);
@@ -40,19 +42,22 @@ export function measureMembers(reading: RingReading): Measurement {
 
 /**
  * Without DNS or a list of pods, a member that was declared dead without leaving may have been removed, or may be
- * running where the others cannot reach it.
+ * running where the others cannot reach it. If as many new members have appeared since, it counts as replaced.
  */
 function measureUnlistedFailures(reading: RingReading): Measurement {
   if (reading.lowest.config.sources.length > 0) return GOOD;
   const foreign = foreignNames(reading);
-  const taken = new Set(reading.members.filter(isPresent).map(({ member }) => member.address));
+  const present = reading.members.filter(isPresent).map(({ member }) => member);
+  const taken = new Set(present.map(({ address }) => address));
   const failed = reading.members.flatMap(({ member }) => {
     const { name, address, state, stateSinceMs: sinceMs } = member;
     if (state !== 'dead' || reading.nowMs - sinceMs >= FAILURE_UNEXPLAINED_MS) return [];
     const isOurs = member.lastHeardMs !== undefined && !foreign.has(name) && reading.lowest.admission.admits(address);
     return isOurs && !taken.has(address) ? { name, address, sinceMs } : [];
   });
-  if (failed.length === 0) return GOOD;
+  const lostMs = Math.min(...failed.map(({ sinceMs }) => sinceMs)) - DECLARED_DEAD_WITHIN_MS;
+  const newcomers = present.filter(({ firstSeenMs }) => firstSeenMs > lostMs);
+  if (failed.length <= newcomers.length) return GOOD;
   const described = describePeers(reading, failed);
   const text = `Declared dead without leaving the ring: ${nameList(described.peers)}. Without admit.dns or admit.pods, the fence cannot tell a removed member from an unreachable one.`;
   return { state: 'unknown', text, ...described };
