@@ -115,7 +115,7 @@ const VALUES = z.strictObject({
   dashboard: z.strictObject({ enabled: z.boolean(), namespace: z.string(), labels, annotations: labels }),
   alerts: z.strictObject({
     enabled: z.boolean(),
-    // With --reuse-values, the values of an earlier release lack it.
+    // It has no default in values.yaml, because the schema of an earlier release would reject that in a downgrade.
     set: z.enum(['full', 'short']).optional(),
     kind: z.enum(['ConfigMap', 'PrometheusRule']),
     namespace: z.string(),

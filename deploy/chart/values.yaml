@@ -110,8 +110,8 @@ dashboard: { enabled: false, namespace: "", labels: { grafana_dashboard: "1" }, 
 
 alerts:
   enabled: false
-  # short: a few alerts that are built on the health signals (recommended). full: one alert for each kind of finding.
-  set: full
+  # short (recommended): a few alerts that are built on the signals. full (the default): one for each kind of finding.
+  # set: full
   # ConfigMap (with a rule file), or PrometheusRule for the Prometheus operator.
   kind: ConfigMap
   namespace: ""
