@@ -22,7 +22,7 @@ const ABSENT: StateChange = {
   symptoms: { absent: [PEER] },
   adoption: { missing: () => [{ ...PEER, isApart: false }] },
 };
-const STALLED = { failingPeers: [{ ...PEER, failure: 'stalled' }] } as const;
+const STALLED = { failingPeers: [{ ...PEER, result: 'stalled' }] } as const;
 const blocked = (isMember: boolean) => ({ blocked: [{ ...PEER, reason: 'label_missing', isMember }] }) as const;
 
 interface Case extends Scene {

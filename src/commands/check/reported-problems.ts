@@ -14,7 +14,8 @@ import { type CheckFinding, findingOf, kindOf } from './finding.ts';
 type Reported = NonNullable<RingStatus['allFindings']>[number];
 
 export function reportedProblems(status: RingStatus): readonly CheckFinding[] {
-  const problems = [...headlineOf(status), ...(status.allFindings ?? [])].filter(isRingProblem);
+  const reported = [...headlineOf(status), ...(status.allFindings ?? [])];
+  const problems = reported.filter(isRingProblem);
   const findings = oneOfEachCode(problems).map(({ code, text }) => ({
     kind: kindOf(code),
     text: `Its GossipRing reports: ${printable(text)}`,
@@ -23,13 +24,12 @@ export function reportedProblems(status: RingStatus): readonly CheckFinding[] {
   const unexplained = (status.signals ?? [])
     .filter(isFailing)
     .filter((signal) => !problems.some(({ code }) => signal.findings?.includes(code)));
-  const ofSignals = unexplained.map((signal) => signalFinding(signal, status));
+  const ofSignals = unexplained.map((signal) => signalFinding(signal, reported));
   return [...findings, ...groups(ofSignals, ({ text }) => text).map(([first]) => first)];
 }
 
 /** Reports a failing signal with the finding that explains it, even if that is a warning or concerns the gateways. */
-function signalFinding({ name, state, findings = [] }: ReportedSignal, status: RingStatus): CheckFinding {
-  const reported = [...headlineOf(status), ...(status.allFindings ?? [])];
+function signalFinding({ name, state, findings = [] }: ReportedSignal, reported: readonly Reported[]): CheckFinding {
   const { code = 'signal_unknown', text = `The signal ${name} is ${state}.` } =
     reported.find((one) => findings.includes(one.code)) ?? {};
   return { kind: 'unknown', text: `Its GossipRing reports: ${printable(text)}`, code: printable(code) };

@@ -22,7 +22,7 @@ export const FAILING_MS = {
 
 export interface FailingPeer extends AffectedPeer {
   /** How the last connection failed. */
-  readonly failure: ExchangeFailure;
+  readonly result: ExchangeFailure;
 }
 
 /** The failures with one address since the last connection to it completed. */
@@ -30,7 +30,7 @@ interface Failures {
   readonly address: string;
   readonly firstMs: number;
   lastMs: number;
-  failure: ExchangeFailure;
+  result: ExchangeFailure;
   /** The member at the address, as of the last call of `update`. */
   name: string | undefined;
   /** When the member was first known to be running, after the first failure. */
@@ -50,11 +50,11 @@ export class FailedExchanges {
       this.#byAddress.delete(address);
       this.#completedMs = nowMs;
     } else if (failures === undefined) {
-      const first = { address, firstMs: nowMs, lastMs: nowMs, failure: result, name: undefined, runningMs: undefined };
+      const first = { address, firstMs: nowMs, lastMs: nowMs, result, name: undefined, runningMs: undefined };
       this.#byAddress.put(address, first, false);
     } else {
       failures.lastMs = nowMs;
-      failures.failure = result;
+      failures.result = result;
     }
   }
 
@@ -84,7 +84,7 @@ export class FailedExchanges {
       .values()
       .filter(({ name, lastMs }) => name !== undefined && nowMs - lastMs <= FAILING_MS.reported);
     const failing = new Set([...recent.filter(keepsFailing), ...this.#consecutiveStalls(recent)]);
-    return Array.from(failing, ({ name, address, firstMs, failure }) => ({ name, address, sinceMs: firstMs, failure }));
+    return Array.from(failing, ({ name, address, firstMs, result }) => ({ name, address, sinceMs: firstMs, result }));
   }
 
   /**
@@ -92,7 +92,7 @@ export class FailedExchanges {
    * count too. Only stalls do, because a rolling restart makes one member after another refuse or reset connections.
    */
   #consecutiveStalls(recent: readonly Failures[]): readonly Failures[] {
-    const stalls = recent.filter(({ failure, lastMs }) => failure === 'stalled' && lastMs > this.#completedMs);
+    const stalls = recent.filter(({ result, lastMs }) => result === 'stalled' && lastMs > this.#completedMs);
     const times = stalls.map(({ lastMs }) => lastMs);
     return Math.max(...times) - Math.min(...times) >= FAILING_MS.span ? stalls : [];
   }

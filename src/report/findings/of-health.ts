@@ -7,7 +7,7 @@ import { escapeText } from '../../core/protocol/codec/text.ts';
 import { type Finding, found } from './finding.ts';
 import { addressFindings, wrongAddressesIn } from './of-addresses.ts';
 import { reachabilityFindings } from './of-reachability.ts';
-import { type RingReading, whoAt } from './reading.ts';
+import { type RingReading, suspectedMemberNames, whoAt } from './reading.ts';
 import { compareText } from './words.ts';
 
 /**
@@ -25,7 +25,7 @@ const REQUESTS_MAX = 8;
 export function healthFindings(reading: RingReading): (Finding | false)[] {
   const misaddressed = new Set(wrongAddressesIn(reading).map(({ name }) => name));
   // Do not report suspected foreign members as unreachable, because they are not meant to be reachable.
-  const suspects = reading.warnings.flatMap(({ kind, name }) => (kind === 'member' ? name : []));
+  const suspects = suspectedMemberNames(reading);
   // A member whose fence rejects its peers' pings also looks as if it were flapping.
   const rejecting = missedPortsIn(reading).map(({ receiver }) => receiver);
   const all = reading.fences.filter(({ isAppUp }) => isAppUp !== false).map(({ healthProblems }) => healthProblems);

@@ -6,7 +6,7 @@ import type { RejectReason } from '../../core/policy/reason.ts';
 import { formatEndpoint } from '../../core/protocol/address.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import { type Finding, found } from './finding.ts';
-import { type RingReading, whoAt } from './reading.ts';
+import { foreignMemberNames, type RingReading, whoAt } from './reading.ts';
 import { compareText, nameList, utcText } from './words.ts';
 
 /**
@@ -18,8 +18,7 @@ const CUT_OFF_REASONS: readonly RejectReason[] = ['label_missing', 'label_foreig
 /** `explained` holds the names of the members that another finding already covers. These members are skipped. */
 export function reachabilityFindings(reading: RingReading, explained: ReadonlySet<string>): (Finding | false)[] {
   // When someone separates two rings, the other ring's members are meant to fail. So skip foreign members.
-  const foreign = reading.members.flatMap(({ member, ownership }) => (ownership.is === 'foreign' ? member.name : []));
-  const skipped = new Set([...explained, ...foreign]);
+  const skipped = new Set([...explained, ...foreignMemberNames(reading)]);
   const fences = reading.fences.filter(({ isAppUp }) => isAppUp !== false);
   const unreachable = unreachableMembers(reading).filter(({ name }) => !skipped.has(name));
   // A member that receives nothing misses the acks to its own pings, so it also suspects healthy members.

@@ -101,3 +101,13 @@ export function whoAt(
   });
   return texts.sort();
 }
+
+/** Returns the names of the members that are known to be foreign. They are not escaped. */
+export function foreignMemberNames({ members }: RingReading): string[] {
+  return members.flatMap(({ member, ownership }) => (ownership.is === 'foreign' ? member.name : []));
+}
+
+/** Returns the names of the members that have a merge warning. They are not escaped. */
+export function suspectedMemberNames({ warnings }: RingReading): string[] {
+  return warnings.flatMap(({ kind, name }) => (kind === 'member' ? name : []));
+}

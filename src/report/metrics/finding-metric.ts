@@ -2,7 +2,7 @@
  * The metric `ringfence_finding`. It has a series for each active finding. A finding at the level `note` is left out
  * unless it gives a verdict on the ring.
  */
-import { type ClusterRing, clusterRings, type GatewayState } from '../../control/telemetry/gateway-state.ts';
+import type { ClusterRing, GatewayState } from '../../control/telemetry/gateway-state.ts';
 import { type Finding, isNotable, oneOfEachCode, rowOf } from '../findings/finding.ts';
 import { type FindingSources, processFindings } from '../findings/of-process.ts';
 import { type Labels, type MetricHead, type MetricValue, one } from './metrics-page.ts';
@@ -48,5 +48,5 @@ export function scrapeLabelsOf(scrape: RingScrape | FenceScrape): Labels {
 /** Returns the rings of the whole cluster if this gateway is the leader. */
 export function ringsLedBy(gateway: GatewayState | undefined): readonly ClusterRing[] {
   const cluster = gateway?.cluster();
-  return cluster !== undefined && 'isLeader' in cluster && cluster.isLeader ? clusterRings(gateway) : [];
+  return cluster !== undefined && 'isLeader' in cluster && cluster.isLeader ? cluster.rings : [];
 }

@@ -84,7 +84,7 @@ async function scrapeFences(
       id: ringIdOf(fence.config),
       counters: readCounters(fence.counterBuffers()),
       foreignLabels: labels.read(states, joined.nowMs),
-      // The metrics have no start times.
+      // Start times are not kept between scrapes, so `health_unknown` appears only if its symptom has its own.
       onsets: new Onsets(),
     };
     const health = ringHealth({ fences: states }, report, state);

@@ -16,23 +16,7 @@ import { gatewayState } from '../admin/gateway-state.ts';
 import { processOf } from '../admin/helpers.ts';
 import { fedFence } from '../admin/overview/fed-fence.ts';
 import { objectOf, overNodes, overviewAt, RING, SILENT, type Trouble, troubledFence } from './scenes.ts';
-
-const NOW_MS = troubledFence('enforce', []).context.now();
-const PEER = { name: 'prod-2', address: '10.0.0.2', sinceMs: NOW_MS - 60_000 };
-const GONE = { name: 'prod-9', address: '10.0.0.9' };
-const DNS = { kind: 'dns', name: 'ring.test', addresses: 3, problem: 'timeout' } as const;
-
-const absentFor = (ms: number): StateChange => ({
-  symptoms: { absent: [{ ...GONE, sinceMs: NOW_MS - ms }] },
-  adoption: { missing: () => [{ ...GONE, isApart: false }] },
-});
-const dnsFailingFor = (ms: number): StateChange => ({
-  adoption: { admission: { sources: () => [{ ...DNS, lastSuccessMs: NOW_MS - ms }] } },
-});
-const STALLS: StateChange = { symptoms: { failingPeers: [{ ...PEER, failure: 'stalled' }] } };
-const blocked = (isMember: boolean): StateChange => ({
-  symptoms: { blocked: [{ ...PEER, reason: 'label_missing', isMember }] },
-});
+import { absentFor, blocked, dnsFailingFor, NOW_MS, PEER, STALLS } from './symptoms.ts';
 
 const fenceWith = (change: StateChange, troubles: readonly Trouble[] = [], app = 0) =>
   changed(troubledFence('enforce', troubles, app), change);

@@ -4,23 +4,32 @@ import { STALE_AFTER_MS } from '../../../src/report/findings/signals/of-setup.ts
 import { changed, type StateChange } from '../../control/fence/state-kit.ts';
 import { type Trouble, troubledFence } from './scenes.ts';
 
-const NOW_MS = troubledFence('enforce', []).context.now();
-const PEER = { name: 'prod-2', address: '10.0.0.2', sinceMs: NOW_MS - 60_000 };
+export const NOW_MS = troubledFence('enforce', []).context.now();
+export const PEER = { name: 'prod-2', address: '10.0.0.2', sinceMs: NOW_MS - 60_000 };
 const GONE = { name: 'prod-9', address: '10.0.0.9' };
 const DNS = { kind: 'dns', name: 'ring.test', addresses: 3, problem: 'timeout' } as const;
 
+export const absentFor = (ms: number): StateChange => ({
+  symptoms: { absent: [{ ...GONE, sinceMs: NOW_MS - ms }] },
+  adoption: { missing: () => [{ ...GONE, isApart: false }] },
+});
+export const dnsFailingFor = (ms: number): StateChange => ({
+  adoption: { admission: { sources: () => [{ ...DNS, lastSuccessMs: NOW_MS - ms }] } },
+});
+export const STALLS: StateChange = { symptoms: { failingPeers: [{ ...PEER, result: 'stalled' }] } };
+export const blocked = (isMember: boolean): StateChange => ({
+  symptoms: { blocked: [{ ...PEER, reason: 'label_missing', isMember }] },
+});
+
 const SYMPTOMS = {
   none: {},
-  absent: {
-    symptoms: { absent: [{ ...GONE, sinceMs: NOW_MS - 60_000 }] },
-    adoption: { missing: () => [{ ...GONE, isApart: false }] },
-  },
+  absent: absentFor(60_000),
   appDown: { path: { appUp: () => false } },
-  stalls: { symptoms: { failingPeers: [{ ...PEER, failure: 'stalled' }] } },
-  blockedMember: { symptoms: { blocked: [{ ...PEER, reason: 'label_missing', isMember: true }] } },
-  blockedJoiner: { symptoms: { blocked: [{ ...PEER, reason: 'label_missing', isMember: false }] } },
+  stalls: STALLS,
+  blockedMember: blocked(true),
+  blockedJoiner: blocked(false),
   bypass: { path: { whyTaken: () => 'a mesh intercepts the port' } },
-  staleDns: { adoption: { admission: { sources: () => [{ ...DNS, lastSuccessMs: NOW_MS - STALE_AFTER_MS }] } } },
+  staleDns: dnsFailingFor(STALE_AFTER_MS),
   kernelPath: { adoption: { kernelPath: { state: () => ({ whyClosed: undefined }) } } },
 } satisfies Record<string, StateChange>;
 

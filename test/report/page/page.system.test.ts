@@ -130,7 +130,7 @@ t.test('the signals are on the first screen, and their text stays text', { skip 
   await healthy.audit('signals-healthy');
 
   const name = '<img src=x>';
-  const failingPeers = [{ name, address: '10.0.0.4', sinceMs: 0, failure: 'stalled' }] as const;
+  const failingPeers = [{ name, address: '10.0.0.4', sinceMs: 0, result: 'stalled' }] as const;
   const fence = changed(fenceWithSymptoms(['blockedJoiner'], ['merged']), { symptoms: { failingPeers } });
   const { page, sees, occurrences, audit } = await open(t, await serve(t, processOf(fence)));
   await sees('.signals [data-state=bad]', /exchanges bad, began .* ago/);

@@ -102,14 +102,18 @@ async function callOnce(call: AdminCall, token: string, signal: AbortSignal): Pr
     throw new AdminRefusal(response.status, answer, lineOf(url, why));
   } catch (error) {
     if (error instanceof CliError) throw error;
-    throw fail(url, body !== undefined && isBroken(error) ? BROKEN_WRITE_WHY : reasonOf(error, timeoutMs), error);
+    throw fail(
+      url,
+      body !== undefined && isConnectionBroken(error) ? BROKEN_WRITE_WHY : reasonOf(error, timeoutMs),
+      error,
+    );
   }
 }
 
 const BROKEN_WRITE_WHY = 'the connection closed before the response, so the request may have been applied';
 
 /** Whether `fetch` failed because an established connection was reset or closed. */
-function isBroken(error: unknown): boolean {
+function isConnectionBroken(error: unknown): boolean {
   const cause = error instanceof Error ? (error.cause as NodeJS.ErrnoException | undefined) : undefined;
   return cause?.code === 'ECONNRESET' || cause?.code === 'UND_ERR_SOCKET';
 }

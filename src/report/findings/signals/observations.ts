@@ -4,7 +4,7 @@ import type { AffectedPeer } from '../../../control/health/affected-peer.ts';
 import type { Symptoms } from '../../../control/health/symptoms.ts';
 import type { FenceReading } from '../../../control/ring/fence-reading.ts';
 import { escapeText } from '../../../core/protocol/codec/text.ts';
-import { type RingReading, whoAt } from '../reading.ts';
+import { foreignMemberNames, type RingReading, suspectedMemberNames, whoAt } from '../reading.ts';
 import type { Measurement } from './signal.ts';
 
 export const GOOD: Measurement = { state: 'good' };
@@ -44,9 +44,6 @@ export function whyGossipUnread({ fences }: RingReading): string | undefined {
 }
 
 /** Returns the names of the members that are or may be foreign. Gossip with them is meant to fail. */
-export function foreignNames({ members, warnings }: RingReading): ReadonlySet<string> {
-  return new Set([
-    ...members.flatMap(({ member, ownership }) => (ownership.is === 'foreign' ? member.name : [])),
-    ...warnings.flatMap(({ kind, name }) => (kind === 'member' ? name : [])),
-  ]);
+export function possiblyForeignNames(reading: RingReading): ReadonlySet<string> {
+  return new Set([...foreignMemberNames(reading), ...suspectedMemberNames(reading)]);
 }

@@ -4,7 +4,7 @@ import type { AffectedPeer } from '../../../control/health/affected-peer.ts';
 import { isPresent } from '../../../control/ring/members.ts';
 import type { RingReading } from '../reading.ts';
 import { nameList } from '../words.ts';
-import { activeFences, describePeers, foreignNames, GOOD, seenBy, whyGossipUnread } from './observations.ts';
+import { activeFences, describePeers, GOOD, possiblyForeignNames, seenBy, whyGossipUnread } from './observations.ts';
 import type { Measurement } from './signal.ts';
 
 /**
@@ -46,7 +46,7 @@ export function measureMembers(reading: RingReading): Measurement {
  */
 function measureUnlistedFailures(reading: RingReading): Measurement {
   if (reading.lowest.config.sources.length > 0) return GOOD;
-  const foreign = foreignNames(reading);
+  const foreign = possiblyForeignNames(reading);
   const present = reading.members.filter(isPresent).map(({ member }) => member);
   const taken = new Set(present.map(({ address }) => address));
   const failed = reading.members.flatMap(({ member }) => {
@@ -83,7 +83,7 @@ function foreignMembers({ members, warnings, nowMs }: RingReading): readonly Aff
 export function measureStability(reading: RingReading): Measurement {
   const whyUnread = whyGossipUnread(reading);
   if (whyUnread !== undefined) return { state: 'not_measured', text: whyUnread };
-  const foreign = foreignNames(reading);
+  const foreign = possiblyForeignNames(reading);
   const suspected = activeFences(reading)
     .flatMap(({ healthProblems }) => healthProblems.flapping)
     .filter(({ name, lastMs }) => !foreign.has(name) && reading.nowMs - lastMs <= SUSPECTED_WITHIN_MS);

@@ -6,7 +6,7 @@ import { escapeText } from '../../../core/protocol/codec/text.ts';
 import { unreachableMembers } from '../of-reachability.ts';
 import type { RingReading } from '../reading.ts';
 import { nameList } from '../words.ts';
-import { describePeers, foreignNames, GOOD, seenBy, whyGossipUnread } from './observations.ts';
+import { describePeers, GOOD, possiblyForeignNames, seenBy, whyGossipUnread } from './observations.ts';
 import type { Measurement } from './signal.ts';
 
 /** Each text follows "The last attempt". */
@@ -21,16 +21,11 @@ const RESULT_TEXTS: Readonly<Record<FailedJoin['result'], string>> = {
 
 export function measureExchanges(reading: RingReading): Measurement {
   const joins = seenBy(reading, ({ failedJoins }) => failedJoins);
-  const foreign = foreignNames(reading);
+  const foreign = possiblyForeignNames(reading);
   const unreachable = unreachableMembers(reading)
     .filter(({ name }) => !foreign.has(name))
     .map((one) => ({ ...one, app: escapeText(one.from), result: 'unreachable' as const }));
-  const established = seenBy(reading, ({ failingPeers }) => failingPeers)
-    .filter(({ name = '' }) => !foreign.has(name))
-    .map((one) => ({
-      ...one,
-      result: one.failure,
-    }));
+  const established = seenBy(reading, ({ failingPeers }) => failingPeers).filter(({ name = '' }) => !foreign.has(name));
   const failing = joins.length > 0 ? joins : [...unreachable, ...established];
   const [first] = failing;
   if (first === undefined) {
