@@ -1,6 +1,6 @@
 /** A client for the Kubernetes API: single requests, and watches. */
 import { readFile } from 'node:fs/promises';
-import type { Agent, IncomingMessage } from 'node:http';
+import type { Agent, ClientRequest, IncomingMessage } from 'node:http';
 import type { Clock } from '../../base/process/clock.ts';
 import { VERSION } from '../../base/process/version.ts';
 import { ApiError, connectionError, statusError } from './api-error.ts';
@@ -9,6 +9,9 @@ import { fieldsOf } from './pod.ts';
 
 /** The timeout for a complete response. The server's own timeout is one minute. */
 export const ANSWER_MAX_MS = 65_000;
+
+/** The timeout for opening a connection. It reveals a firewall that drops packets, long before ANSWER_MAX_MS. */
+export const CONNECT_MAX_MS = 10_000;
 
 /** The timeout for a write. After a timeout, the caller re-evaluates its state and retries. */
 const WRITE_MAX_MS = 10_000;
@@ -118,6 +121,7 @@ export function createApi(settings: ApiSettings, clock: Clock): WritableApi & Pa
         resolve,
       );
       request.setSocketKeepAlive(true, KEEP_ALIVE_MS);
+      limitConnectTime(request, server, clock);
       request.on('error', (error) => reject(connectionError(server, error, request.socket)));
       if (write !== undefined) {
         request.setHeader(
@@ -198,6 +202,16 @@ export function createApi(settings: ApiSettings, clock: Clock): WritableApi & Pa
       }
     },
   };
+}
+
+function limitConnectTime(request: ClientRequest, server: string, clock: Clock): void {
+  request.once('socket', (socket) => {
+    if (!socket.connecting) return;
+    const cancel = clock.after(CONNECT_MAX_MS, () =>
+      request.destroy(new ApiError(`${server} did not accept a connection within ${CONNECT_MAX_MS / 1_000} s`)),
+    );
+    socket.once('connect', cancel).once('close', cancel);
+  });
 }
 
 /** Aborts a request when its caller's signal does, or when it times out. */

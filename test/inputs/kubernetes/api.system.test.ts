@@ -1,8 +1,10 @@
 /** How we speak with an API server, against one whose answers the test chooses. rig/watch.test.ts has a real one. */
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { createServer } from 'node:https';
-import { type AddressInfo, createServer as createTcpServer } from 'node:net';
+import { type AddressInfo, connect, createServer as createTcpServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Test } from 'tap';
@@ -11,6 +13,7 @@ import {
   ANSWER_MAX_BYTES,
   ANSWER_MAX_MS,
   type ApiSettings,
+  CONNECT_MAX_MS,
   createApi,
   settingsInPod,
   WATCH_GRACE_MS,
@@ -240,6 +243,28 @@ t.test('an answer has its bounds in time and bytes', async (t) => {
   t.equal((await failure(endless.api.get('/', {}, ignore))).message, tooLong);
   const events = await endless.api.watch('/', {});
   t.equal((await failure(events[Symbol.asyncIterator]().next())).message, tooLong);
+});
+
+t.test('a server that drops connection attempts is reported quickly', async (t) => {
+  // This server never accepts a connection. Once its backlog is full, the kernel drops further attempts.
+  const script = `const server = require('node:net').createServer();
+    server.listen({ host: '127.0.0.1', port: 0, backlog: 1 }, () => {
+      require('node:fs').writeSync(1, String(server.address().port));
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 60_000);
+    });`;
+  const server = spawn(process.execPath, ['-e', script]);
+  t.teardown(() => void server.kill('SIGKILL'));
+  const port = Number(await once(server.stdout, 'data'));
+  const backlog = [connect(port, '127.0.0.1'), connect(port, '127.0.0.1')];
+  for (const socket of backlog) socket.on('error', ignore);
+  await Promise.all(backlog.map((socket) => once(socket, 'connect')));
+
+  const clock = createFakeClock();
+  const dropped = failure(createApi({ server: `https://127.0.0.1:${port}` }, clock).watch('/', {}));
+  await until('the attempt', () => clock.planned() === 2);
+  await clock.pass(CONNECT_MAX_MS);
+  t.equal((await dropped).message, 'SERVER did not accept a connection within 10 s');
+  t.equal(clock.planned(), 0);
 });
 
 t.test('whoever asks may change their mind', async (t) => {
