@@ -98,7 +98,7 @@ export interface FenceState {
     /** The running members that do not accept the app's connections. */
     unreachable(): readonly UnreachableMember[];
     readonly loneApp: Pick<IsolationWatch, 'isIsolated' | 'unmet'>;
-    readonly unusedPort: Pick<UnusedPort, 'isUnused' | 'isIdle' | 'isAppStarting' | 'ringStages'>;
+    readonly unusedPort: Pick<UnusedPort, 'isUnused' | 'isIdle' | 'isAppStarting' | 'ringStages' | 'isRingPort'>;
     readonly own: OwnAddresses;
     /** The members that a fence is cutting off from the ring. This can include the app itself. */
     cutOffs(): readonly CutOff[];

@@ -113,8 +113,10 @@ export class SymptomWatch {
     // Another stage rejects other frames.
     const ongoing = this.#blocked.ongoing(nowMs).filter(({ lastMs }) => lastMs >= machine.sinceMs());
     if (ongoing.length === 0) return [];
+    // A pod that seems idle is a member if it keeps sending gossip.
+    const { evidence: expected, idle = [] } = evidence.situation();
     // If several members have had an address, the last row wins.
-    const sorted = evidence.evidence().toSorted((a, b) => Number(isAliveOrSuspect(a)) - Number(isAliveOrSuspect(b)));
+    const sorted = [...idle, ...expected].sort((a, b) => Number(isAliveOrSuspect(a)) - Number(isAliveOrSuspect(b)));
     const rows = new Map(sorted.map((row) => [row.address, row]));
     const foreignSenders = rejections.foreignPeers(nowMs);
     return ongoing.flatMap((series) => {

@@ -57,6 +57,15 @@ export function fixedPortsOf(fence: Pick<FenceState, 'config' | 'env'>): readonl
   return isFixed ? interceptedPorts(fence) : undefined;
 }
 
+/**
+ * Whether the fence's port is unused, and nothing shows that it is the right one. Always false at a gateway, which
+ * reads the pod's sockets instead (gateway/moved-port.ts).
+ */
+export function isPortUnconfirmed(fence: FenceState): boolean {
+  const { unusedPort, own } = fence.adoption;
+  return fixedPortsOf(fence) !== undefined && unusedPort.isUnused() && !unusedPort.isRingPort(own.port);
+}
+
 /** Two members with fences. The sender's fence does not intercept the receiver's port. Names are not escaped. */
 export interface MissedPort {
   readonly sender: string;

@@ -37,11 +37,12 @@ export interface UnusedPortFence extends Pick<FenceParts, 'log'> {
 }
 
 type Machine = Pick<OwnedStageMachine, 'stage' | 'starting' | 'origin' | 'sinceMs' | 'follow'>;
+type Peers = Pick<Fleet, 'gossipingStages' | 'isGossipPort'>;
 
 export class UnusedPort {
   readonly #fence: UnusedPortFence;
   readonly #machine: Machine;
-  readonly #fleet: Pick<Fleet, 'gossipingStages'>;
+  readonly #fleet: Peers;
   readonly #notBeforeMs: number;
   #hasListened: boolean;
   #wasUnused = false;
@@ -52,7 +53,7 @@ export class UnusedPort {
    * `before` is the ring data from the state file. Earlier Ringfence releases did not store `appPort`. So the port also
    * counts as used if the file holds a cluster label that was learned from the app.
    */
-  constructor(fence: UnusedPortFence, machine: Machine, fleet: Pick<Fleet, 'gossipingStages'>, before: RingMemory) {
+  constructor(fence: UnusedPortFence, machine: Machine, fleet: Peers, before: RingMemory) {
     this.#fence = fence;
     this.#machine = machine;
     this.#fleet = fleet;
@@ -107,6 +108,11 @@ export class UnusedPort {
   /** Returns the stages of the other fences in the ring. A fence is included only if its app gossips. */
   ringStages(): readonly Stage[] {
     return this.#fleet.gossipingStages();
+  }
+
+  /** Whether another fence in the ring shows that `port` is the ring's gossip port. */
+  isRingPort(port: number): boolean {
+    return this.#fleet.isGossipPort(port);
   }
 
   /** Call it every few seconds. */

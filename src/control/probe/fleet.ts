@@ -136,6 +136,8 @@ export interface Fleet {
    * and has a gossip port that is in use.
    */
   gossipingStages(): readonly Stage[];
+  /** Whether one of those fences intercepts `port`. A fence that does not report its ports counts too. */
+  isGossipPort(port: number): boolean;
   /** The apps of the other fences, according to each fence's last response. */
   fencedMembers(): readonly FencedMember[];
   /**
@@ -313,6 +315,14 @@ export function createFleet(options: FleetOptions): Fleet {
     end() {},
   });
 
+  const gossipingFences = (): readonly AnsweredFence[] => {
+    const label = hexOf(ring().label);
+    return [...answers.values()]
+      .filter(({ atMs }) => clock.now() - atMs <= options.responseTtlMs())
+      .flatMap(({ answer }) => fencesOfRing(answer, ring()))
+      .filter((fence) => fence.label === label && !fence.starting && !fence.isUnused);
+  };
+
   return {
     report(address, name) {
       const answered = answers.get(address);
@@ -374,13 +384,10 @@ export function createFleet(options: FleetOptions): Fleet {
       return fencesOfRing(answer, ring()).some((fence) => fence.isAppAlone);
     },
     gossipingStages() {
-      const label = hexOf(ring().label);
-      const fences = [...answers.values()]
-        .filter(({ atMs }) => clock.now() - atMs <= options.responseTtlMs())
-        .flatMap(({ answer }) => fencesOfRing(answer, ring()))
-        .filter((fence) => fence.label === label && !fence.starting && !fence.isUnused);
+      const fences = gossipingFences();
       return STAGES.filter((stage) => fences.some((fence) => fence.stage === stage));
     },
+    isGossipPort: (port) => gossipingFences().some(({ ports }) => ports?.includes(port) ?? true),
     fencedMembers() {
       return [...answers].flatMap(([address, { answer, atMs }]) =>
         answer.outcome === 'fences' ? guardedBy(answer.fences, ring()).map((row) => ({ address, atMs, ...row })) : [],

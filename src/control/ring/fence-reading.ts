@@ -12,6 +12,7 @@ import type { Step } from '../adoption/readiness/readiness.ts';
 import { hasOtherLabel, knowsMembers, whyUnreadable } from '../adoption/readiness/situation.ts';
 import { mergeAlarmsOf, mergeWarningsOf } from '../fence/merge-findings.ts';
 import { bypassOf, type FenceState, type KernelPathState, nextStage, readyToAdvance } from '../fence/state.ts';
+import { isPortUnconfirmed } from '../fence/unfenced-ports.ts';
 import type { Symptoms } from '../health/symptoms.ts';
 import type { CutOff } from '../identity/cut-off.ts';
 import type { ForeignTrafficReading } from '../telemetry/foreign-traffic-counts.ts';
@@ -32,6 +33,8 @@ export interface FenceReading {
   readonly isIdle: boolean;
   /** Whether the fence knows of another fence in the ring that has a gossiping app. */
   readonly knowsGossipingFence: boolean;
+  /** Whether the app may be gossiping on another port than the fence's. */
+  readonly isPortUnconfirmed: boolean;
   /** The gossip port at which other members reach the fence's app. */
   readonly port: number;
   readonly startedMs: number;
@@ -111,6 +114,7 @@ export function readFence(fence: FenceState, nowMs: number): FenceReading {
     isAppUp: fence.path.appUp(),
     isIdle: fence.adoption.unusedPort.isIdle(),
     knowsGossipingFence: fence.adoption.unusedPort.ringStages().length > 0,
+    isPortUnconfirmed: isPortUnconfirmed(fence),
     port: fence.adoption.own.port,
     startedMs: situation.watchedSinceMs,
     stage: machine.stage(),

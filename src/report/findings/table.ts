@@ -535,7 +535,7 @@ const ROWS = {
     makesBad: 'freshness',
     level: 'problem',
     verdict: 'unsure',
-    summary: 'DNS, the API server or the leader has not responded for a minute.',
+    summary: 'DNS, the API server or the leader has stopped responding.',
     remedy: 'Check that it runs, and that no firewall or NetworkPolicy blocks it.',
     say: unexplained((ring) => `The information about ${ring} is out of date`, 'Out of date'),
   },

@@ -41,7 +41,13 @@ export interface StateChange {
 export const IDLE: StateChange = {
   path: { appUp: () => false },
   adoption: {
-    unusedPort: { isUnused: () => true, isIdle: () => true, isAppStarting: () => false, ringStages: () => [] },
+    unusedPort: {
+      isUnused: () => true,
+      isIdle: () => true,
+      isAppStarting: () => false,
+      ringStages: () => [],
+      isRingPort: () => true,
+    },
   },
 };
 
@@ -134,7 +140,13 @@ export function fenceState(change: StateChange = {}): { readonly fence: FenceSta
       unreachable: () => [],
       lastCutOffMs: () => 0,
       loneApp: { isIsolated: () => false, unmet: () => [] },
-      unusedPort: { isUnused: () => false, isIdle: () => false, isAppStarting: () => false, ringStages: () => [] },
+      unusedPort: {
+        isUnused: () => false,
+        isIdle: () => false,
+        isAppStarting: () => false,
+        ringStages: () => [],
+        isRingPort: () => true,
+      },
       own: { has: () => true, port: 7946 },
       rejoin: async () => [],
       recheckFences: async () => false,

@@ -27,7 +27,7 @@ function stand({ config, before, machine: options }: Setup = {}) {
       log() {},
     },
     machine,
-    { gossipingStages: () => world.ring },
+    { gossipingStages: () => world.ring, isGossipPort: () => true },
     { ...NO_RING, ...before },
   );
   const stageBeside = async (...ring: Stage[]) => {

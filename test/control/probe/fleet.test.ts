@@ -661,7 +661,7 @@ t.test('a fence whose port is unused says so, and its stage is not one that othe
   state.targets = ['10.0.0.1', '10.0.0.2', '10.0.0.3', '10.0.0.4'];
   state.answers
     .set('10.0.0.1', readAdminAnswer(JSON.stringify({ fences: [fence(null, { stage: 'observe', isUnused: true })] })))
-    .set('10.0.0.2', fences(fence('b', { stage: 'label' })))
+    .set('10.0.0.2', fences(fence('b', { stage: 'label', ports: [7946] })))
     .set('10.0.0.3', fences(fence(null, { starting: true })))
     .set('10.0.0.4', fences(fence('d', { stage: 'enforce', cluster: 'ours', label: OTHER })));
   fleet.start();
@@ -669,6 +669,7 @@ t.test('a fence whose port is unused says so, and its stage is not one that othe
   await clock.pass(INTERVAL_MS);
   matches(t, fleet.report('10.0.0.1', undefined), { unused: { stage: 'observe', starting: false } });
   t.strictSame(fleet.gossipingStages(), ['label']);
+  t.strictSame([fleet.isGossipPort(7946), fleet.isGossipPort(7000)], [true, false]);
 });
 
 t.test("a bypassed fence is reported, even if it does not know its member's name", async (t) => {

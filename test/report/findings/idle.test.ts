@@ -1,4 +1,5 @@
 import t from 'tap';
+import { configOf } from '../../control/fence/config-kit.ts';
 import { changed } from '../../control/fence/state-kit.ts';
 import { matches } from '../../matches.ts';
 import { processOf } from '../admin/helpers.ts';
@@ -15,6 +16,24 @@ t.test('a ring that has only idle pods is not called protected', async (t) => {
   const { object } = await overNodes([idleFence('enforce')]);
   t.equal(object.conditions.find(({ type }) => type === 'Isolated')?.status, 'Unknown');
   matches(t, (await overviewAt(processOf(idleFence('enforce')))).verdict, { code: 'idle', kind: 'no_merge_seen' });
+});
+
+t.test('an idle sidecar is unsure unless another fence confirms its port', async (t) => {
+  const afterAMinute = async (isRingPort: boolean) => {
+    const idle = idleFence('enforce');
+    let nowMs = idle.context.now();
+    const fence = changed(idle, {
+      config: { mode: configOf().mode },
+      context: { now: () => nowMs },
+      adoption: { unusedPort: { ...idle.adoption.unusedPort, isRingPort: () => isRingPort } },
+    });
+    const state = processOf(fence);
+    await overviewAt(state);
+    nowMs += 62_000;
+    return (await overviewAt(state)).verdict.code;
+  };
+  t.equal(await afterAMinute(true), 'idle');
+  t.equal(await afterAMinute(false), 'health_unknown');
 });
 
 t.test('an idle or starting app is no problem, but missing kernel rules are', async (t) => {

@@ -5,7 +5,7 @@ import type { NodeFacts } from '../../../src/modes/leader/ring-facts.ts';
 import { UNREADY_AFTER_MS } from '../../../src/modes/leader/ring-signals.ts';
 import type { RingOverview } from '../../../src/report/admin/overview/model.ts';
 import { FAILURE_UNEXPLAINED_MS } from '../../../src/report/findings/signals/of-members.ts';
-import { STALE_AFTER_MS } from '../../../src/report/findings/signals/of-setup.ts';
+import { LEADER_SILENT_AFTER_MS, STALE_AFTER_MS } from '../../../src/report/findings/signals/of-setup.ts';
 import { SIGNAL_NAMES } from '../../../src/report/findings/signals/signal.ts';
 import { FINDING_CODES, FINDINGS } from '../../../src/report/findings/table.ts';
 import { createMetrics } from '../../../src/report/metrics/metrics.ts';
@@ -86,7 +86,7 @@ t.test('a gateway that the leader no longer contacts is not healthy', async (t) 
     const gateway = gatewayState({ leaderContactMs: () => NOW_MS - ms });
     return (await overviewAt({ ...processOf(fenceWith({})), gateway })).verdict.code;
   };
-  t.strictSame([await codeAfter(20_000), await codeAfter(STALE_AFTER_MS)], ['isolated', 'sources_stale']);
+  t.strictSame([await codeAfter(20_000), await codeAfter(LEADER_SILENT_AFTER_MS)], ['isolated', 'sources_stale']);
 });
 
 t.test("every gateway, the GossipRing and the leader's metrics show another node's bad signal", async (t) => {

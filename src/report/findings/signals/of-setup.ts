@@ -5,8 +5,13 @@ import { nameList, sentences } from '../words.ts';
 import { describePeers, GOOD } from './observations.ts';
 import type { Measurement } from './signal.ts';
 
-/** A restart of DNS or the API server, or a change of leader, causes a shorter silence than this. */
-export const STALE_AFTER_MS = 60_000;
+/**
+ * A restart of DNS or the API server causes a shorter failure than this. If packets to the API server are dropped, the
+ * failure is noticed up to 36 s late, after TCP keep-alive and a new connection have timed out.
+ */
+export const STALE_AFTER_MS = 45_000;
+/** A change of leader causes a shorter silence than this. */
+export const LEADER_SILENT_AFTER_MS = 60_000;
 
 /** Measures what the peers' fences report. The table of findings marks the local kinds of bypass. */
 export function measureCoverage(reading: RingReading): Measurement {
@@ -14,9 +19,17 @@ export function measureCoverage(reading: RingReading): Measurement {
     const fence = directEvidence?.fence;
     return fence?.outcome === 'fence' && fence.isBypassed ? { name, address, sinceMs: reading.nowMs } : [];
   });
-  if (bypassed.length === 0) return GOOD;
+  if (bypassed.length === 0) return measureUnconfirmedPort(reading);
   const { peers } = describePeers(reading, bypassed);
   return { state: 'bad', text: `The outbound gossip of ${nameList(peers)} bypasses its fence.`, peers };
+}
+
+/** A fence on the wrong port sees the same as the fence of an idle pod: nothing. */
+function measureUnconfirmedPort({ fences }: RingReading): Measurement {
+  const port = fences.find(({ isPortUnconfirmed }) => isPortUnconfirmed)?.port;
+  if (port === undefined) return GOOD;
+  const text = `Nothing listens on port ${port}, and no other fence is known to see gossip on that port. If the app gossips on another port, it bypasses the fence: correct transparent.port.`;
+  return { state: 'unknown', text };
 }
 
 /** The leader adds the nodes that do not respond to it (`node_silent`). */
@@ -26,12 +39,13 @@ export function measureFreshness({ fences, leaderContactMs, startedMs, nowMs }: 
     .filter(({ problem }) => problem !== undefined)
     .map(({ kind, name, lastSuccessMs }) => ({
       who: kind === 'pods' ? 'the API server' : `DNS for ${escapeText(name)}`,
-      lastMs: lastSuccessMs,
+      sinceMs: Math.max(lastSuccessMs, startedMs),
     }));
-  const leader = leaderContactMs === undefined ? [] : [{ who: 'the leader', lastMs: leaderContactMs }];
-  const stale = [...failing, ...leader]
-    .map(({ who, lastMs }) => ({ who, sinceMs: Math.max(lastMs, startedMs) }))
-    .filter(({ sinceMs }) => nowMs - sinceMs >= STALE_AFTER_MS);
+  const stale = failing.filter(({ sinceMs }) => nowMs - sinceMs >= STALE_AFTER_MS);
+  if (leaderContactMs !== undefined) {
+    const sinceMs = Math.max(leaderContactMs, startedMs);
+    if (nowMs - sinceMs >= LEADER_SILENT_AFTER_MS) stale.push({ who: 'the leader', sinceMs });
+  }
   if (stale.length === 0) return GOOD;
   const peers = [...new Set(stale.map(({ who }) => who))];
   const text = sentences(
