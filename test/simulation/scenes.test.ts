@@ -30,6 +30,11 @@ const SCENES: Readonly<Record<string, string>> = {
   'the emergency command outlives a moment in which only an annotated pod runs': `
     scale logs 2 then wait 15;
     command logs accept fleet 1 forced then annotate-pod logs label then wait 5 then recycle logs 1 quiet then wait 60`,
+  'the emergency command outlives an annotation that has raised the only gossiping pod, and an idle pod with it': `
+    scale traces 1 then wait 60;
+    command traces observe fleet 1 forced then wait 15 then annotate-pod traces accept then wait 60;
+    annotate-pod traces none then wait 60 then expect traces accept;
+    command traces label fleet 1 checked then expect traces enforce`,
   'a ring returns to the stage of a step down after a lower spec': `
     command logs accept fleet 1 forced then stage logs observe spec then expect logs observe;
     stage logs auto spec then expect logs accept`,

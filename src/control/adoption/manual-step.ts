@@ -135,6 +135,14 @@ export function endedLocally(stage: Stage, { sequence, atMs }: StepOrder): Manua
 }
 
 /**
+ * Whether the fence's configuration or its peers raised it to `stage`, overriding any command. `own` is the fence's
+ * record. It shows this also after a restart, and after that configuration has been removed.
+ */
+export function wasRaisedWithoutCommand(own: ManualStep | undefined, stage: Stage): boolean {
+  return own?.kind === 'ended' && !own.isFleet && own.stage === stage && own.from === stage;
+}
+
+/**
  * Returns a fence's record after a stage change that no `ringfence stage` command caused. If a user had lowered the
  * stage, that command stays in effect unless the fence has advanced past the recorded stage.
  */

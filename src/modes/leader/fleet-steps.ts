@@ -62,11 +62,18 @@ export function reportedStep(report: NodeReport | undefined, ring: string): Flee
  * Returns the stage that the whole ring has reached, which ends a manual step down to a lower stage. A pod's annotation
  * raises only that pod. So the result is undefined if only such pods remain, for example while the others are replaced.
  */
-export function reachedStageOf(
-  fences: readonly Pick<ReportedFence, 'stage' | 'ownStage' | 'isRaised'>[],
-): Stage | undefined {
-  const areOnlyAnnotated = fences.every(({ stage, ownStage, isRaised }) => stage === ownStage && !isRaised);
-  return areOnlyAnnotated ? undefined : lowestOf(fences.map(({ stage }) => stage));
+export function reachedStageOf(fences: readonly FenceStage[]): Stage | undefined {
+  return fences.every(owesStageToAnnotation) ? undefined : lowestOf(fences.map(({ stage }) => stage));
+}
+
+type FenceStage = Pick<ReportedFence, 'stage' | 'ownStage' | 'isRaised' | 'isRaisedByAnnotation'>;
+
+/**
+ * A fence keeps its stage when its annotation is removed, so a past annotation counts too. It does not at `enforce`,
+ * because no command could raise that fence and so end the step down.
+ */
+function owesStageToAnnotation({ stage, ownStage, isRaised, isRaisedByAnnotation = false }: FenceStage): boolean {
+  return !isRaised && (stage === ownStage || (isRaisedByAnnotation && stage !== 'enforce'));
 }
 
 export interface FleetStepFacts {

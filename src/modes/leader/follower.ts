@@ -6,6 +6,7 @@
 
 import type { Clock } from '../../base/process/clock.ts';
 import { groupBy } from '../../base/process/group-by.ts';
+import { wasRaisedWithoutCommand } from '../../control/adoption/manual-step.ts';
 import type { Evidence } from '../../control/adoption/readiness/evidence.ts';
 import { isForeignMember } from '../../control/adoption/readiness/ownership.ts';
 import { foreignAddressesIn, nearestPossible } from '../../control/adoption/stage-guard.ts';
@@ -359,9 +360,11 @@ function reportOf(
       const appLabel = app.learned && hexOf(app.learned.label);
       const { machine } = adoption;
       const isHeldLocally = machine.isManuallyLowered() && machine.manualStep()?.isFleet === false;
+      const isRaisedByAnnotation = wasRaisedWithoutCommand(machine.manualStep(), machine.stage());
       const stageFacts = {
         ownStage: config.ownStage,
         isRaised: machine.isManuallyRaised(),
+        ...(isRaisedByAnnotation && { isRaisedByAnnotation }),
         ...(isHeldLocally && { isHeldLocally }),
       };
       return [

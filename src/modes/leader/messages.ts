@@ -104,6 +104,8 @@ const reportedFence = rosterFence.extend({
   ownStage: stage.optional(),
   /** Whether a user's command raised the fence to its current stage. */
   isRaised: z.boolean().optional(),
+  /** Set if a pod annotation raised the fence to its stage, or the fence is idle and has followed such a pod. */
+  isRaisedByAnnotation: z.boolean().optional(),
   /** Whether a manual stage change lowered the fence or turned off its filtering. */
   isHeld: z.boolean(),
   /** Set if that change was made without `--fleet`. A missed `--fleet` command does not cancel it. */

@@ -2,7 +2,7 @@
 
 import { groups } from '../../base/process/group-by.ts';
 import { stageAbove } from '../../control/adoption/stage-guard.ts';
-import { isBelow, STAGE_INDEX } from '../../core/policy/stage.ts';
+import { highestOf, isBelow, lowestOf, STAGE_INDEX, type Stage } from '../../core/policy/stage.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import { headlineOf } from '../../report/admin/overview/verdict.ts';
 import { type Finding, found, oneOfEachCode, ranked, worstFirst } from '../../report/findings/finding.ts';
@@ -45,8 +45,7 @@ export function assessRing(
     worst.text,
     omitsUnresponsiveNodes && `${describeUnresponsive(nodes)}.`,
   );
-  const { heldAt, target, stages } = decision;
-  const isManuallyLowered = heldAt !== undefined && isBelow(heldAt, finalStageOf(target?.configured?.stage ?? heldAt));
+  const { stages } = decision;
   const indices = stages.map((stage) => STAGE_INDEX[stage]);
   const areAllFenced = coverageGap === undefined && reports.flatMap(({ fences }) => fences).length >= facts.pods;
   const findings = ranked([
@@ -56,7 +55,7 @@ export function assessRing(
     ),
     ...unsupportedKernels(nodes),
     specError !== undefined && found('spec_refused', specError),
-    isManuallyLowered && found('held_down', { id: facts.ring, stage: heldAt, next: stageAbove(heldAt) ?? heldAt }),
+    manualStepDown(facts.ring, decision),
     Math.max(...indices) - Math.min(...indices) > 1 && found('stages_apart', stages),
     wentBack && found('protection_reduced', { members: wentBack.members, areAllFenced }),
     labelProblem !== undefined && found('shared_label', labelProblem),
@@ -134,4 +133,12 @@ export function describeUnresponsive(nodes: readonly NodeFacts[]): string | unde
   if (first === undefined) return undefined;
   const why = silent.length === 1 ? first.whyUnresponsive : `on ${first.node}, ${first.whyUnresponsive}`;
   return `No response from ${nameList(silent.map(({ node }) => node))} (${why})`;
+}
+
+function manualStepDown(id: string, { heldAt, target, stages }: StepDecision): Finding | undefined {
+  const configured = target?.configured && finalStageOf(target.configured.stage);
+  if (heldAt === undefined || configured === undefined || !isBelow(heldAt, configured)) return undefined;
+  // Only a command that raises a fence ends the step down, and annotations may have raised all fences above `heldAt`.
+  const current = highestOf([heldAt, stages[0]]) as Stage;
+  return found('held_down', { id, stage: heldAt, next: lowestOf([stageAbove(current), configured]) as Stage });
 }

@@ -15,6 +15,7 @@ type StepFence = Pick<
   | 'starting'
   | 'ownStage'
   | 'isRaised'
+  | 'isRaisedByAnnotation'
   | 'isHeld'
   | 'floor'
   | 'isUnused'

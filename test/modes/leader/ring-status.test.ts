@@ -296,6 +296,14 @@ t.test('a step up that a node has missed does not withdraw a step down that was 
   matches(t, statusOf([raised('n1'), late], { ...AUTO, before }), { manualStep: UP, heldAt: 'observe' });
 });
 
+t.test('the command that ends a step down names a stage above the fences that an annotation has raised', async (t) => {
+  const before = statusOf([lowered('n1')], AUTO);
+  const fences = [reportedFence('a', { stage: 'accept', isRaisedByAnnotation: true })];
+  const status = statusOf([node('n1', { fences })], { ...AUTO, before });
+  matches(t, status, { manualStep: DOWN, heldAt: 'observe' });
+  matches(t, status.conditions[0]?.message, /run ringfence stage label --fleet/);
+});
+
 t.test('a gateway of an earlier release cannot withdraw a step down, so its fences still hold the ring', async (t) => {
   const released = { ...lowered('n2'), manualStep: undefined };
   const before = statusOf([lowered('n1'), released], AUTO);

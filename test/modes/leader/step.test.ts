@@ -111,6 +111,14 @@ t.test('a forced opening outranks the spec until an operator has advanced the wh
   );
 });
 
+t.test('a step down outlasts an annotation that has raised every fence, unless they are at enforce', async (t) => {
+  const heldAtWith = (...fences: Fence[]) => decide(fences, { before: { heldAt: 'observe' } }).heldAt;
+  const annotated = { isRaisedByAnnotation: true };
+  t.equal(heldAtWith(fence('accept', annotated), fence('accept', annotated)), 'observe');
+  t.equal(heldAtWith(fence('accept', annotated), fence('accept', { isRaised: true })), undefined);
+  t.equal(heldAtWith(fence('enforce', annotated)), undefined);
+});
+
 t.test('a fence whose app has not gossiped yet holds nobody back', async (t) => {
   const starting = fence('observe', { starting: true, isSafe: false });
   const { stages, step } = decide([starting, fence('label')]);
