@@ -1,4 +1,5 @@
 /** Plays a day round by round: does the operations, waits until each ring has settled, judges it, and replaces the rings that are spoilt. */
+
 import { loadavg } from 'node:os';
 import { join } from 'node:path';
 import type { Test } from 'tap';
@@ -19,6 +20,7 @@ import { keepEvidence, type LogMarks, look, markLogs } from './look.ts';
 import { perform } from './operations.ts';
 import type { Pair } from './pair.ts';
 import { say } from './progress.ts';
+import type { AlertsSince } from './prometheus.ts';
 import type { World } from './world.ts';
 
 const EVIDENCE = join(import.meta.dirname, '..', '..', 'build', 'days');
@@ -58,9 +60,13 @@ export class Player {
   readonly #world: World;
   readonly #played: Round[] = [];
   readonly #exceptions = new Map<string, number>();
+  readonly #alertsSince: AlertsSince | undefined;
   #findings = 0;
+  /** The rings whose members had a problem in the last round. Their alerts may take a moment to clear. */
+  #impairedRings: readonly string[] = [];
 
-  constructor(t: Test, world: World) {
+  constructor(t: Test, world: World, alertsSince?: AlertsSince) {
+    this.#alertsSince = alertsSince;
     this.#t = t;
     this.#world = world;
   }
@@ -75,6 +81,7 @@ export class Player {
     const world = this.#world;
     this.#played.push(round);
     say(`round ${this.#played.length}, load ${loadavg()[0]?.toFixed(1)}: ${printRound(round)}`);
+    const startedMs = Date.now();
     const watches = await this.#watch(world.pairs, round);
     const undos = await perform(world, round).catch(async (error: Error) => {
       await this.#report('operations', [error.message], undefined);
@@ -87,7 +94,24 @@ export class Player {
       `  ${watches.map(({ pair, sight }) => `${pair.name} ${sight?.status?.stage} ${sight?.status?.verdict}`).join(', ')}`,
     );
     const spoilt = watches.filter(({ hasFailed, sight }) => hasFailed || sight === undefined || isSpoilt(sight));
+    await this.#judgeAlerts(startedMs, round, [...spoilt, ...watches.filter(({ exceptions }) => exceptions.size > 0)]);
     await this.#renew(spoilt.map(({ pair }) => pair));
+  }
+
+  /** An alert may fire only for a ring whose members had a problem, or for a gateway that cannot start. */
+  async #judgeAlerts(sinceMs: number, round: Round, impaired: readonly Watch[]): Promise<void> {
+    if (this.#alertsSince === undefined) return;
+    const rings = impaired.map(({ pair }) => pair.ring);
+    const excused = [...this.#impairedRings, ...rings];
+    this.#impairedRings = rings;
+    const alerts = await this.#alertsSince(sinceMs);
+    for (const { alertname, alertstate, ring = 'a gateway' } of alerts)
+      say(`  ${alertname} was ${alertstate} for ${ring}`);
+    const lacksGateway = round.some(({ kind }) => kind === 'lose-image');
+    const faults = alerts
+      .filter(({ alertstate, ring }) => alertstate === 'firing' && !(ring ? excused.includes(ring) : lacksGateway))
+      .map(({ alertname, ring = 'a gateway' }) => `VERDICT: a false alert: ${alertname} fired for ${ring}`);
+    await this.#report('alerts', faults, undefined);
   }
 
   /** With all faults over, every ring whose members the fences can know reaches its goal. */
@@ -218,8 +242,8 @@ export class Player {
   }
 }
 
-export async function playDay(t: Test, world: World, day: Day): Promise<void> {
-  const player = new Player(t, world);
+export async function playDay(t: Test, world: World, day: Day, alertsSince?: AlertsSince): Promise<void> {
+  const player = new Player(t, world, alertsSince);
   await player.begin();
   for (const round of day) await player.play(round);
   await player.end();
