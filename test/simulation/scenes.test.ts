@@ -24,6 +24,10 @@ const SCENES: Readonly<Record<string, string>> = {
   'the emergency command outlives the pods that took it': `
     command logs observe fleet 1 forced then restart logs;
     expect logs observe`,
+  'the emergency command outlives the replacement of its pods and of the only gateway that knows it': `
+    scale agents 1;
+    command agents observe fleet 1 forced then lose-gateway 1 deleted, scale agents 0;
+    scale agents 3 then expect agents observe`,
   'a step up outlives the pods that took it': `
     stage-all label;
     command agents enforce fleet 2 checked then scale agents 0 then expect agents enforce`,

@@ -41,6 +41,12 @@ interface StateFileOptions {
   onProblem(why: string | undefined): void;
 }
 
+export interface StoredStep {
+  readonly step: ManualStep;
+  /** When it was stored, on the process's clock. */
+  readonly storedMs: number;
+}
+
 export interface StateFile {
   /** Returns the cluster label that the state file contained for this fence at startup. */
   labelOf(fence: string): Uint8Array | undefined;
@@ -52,6 +58,11 @@ export interface StateFile {
   /** Returns the manual stage change that was stored together with the fence's stage. */
   manualStepOf(fence: string, label: Uint8Array): ManualStep | undefined;
   /**
+   * Returns the manual stage changes that the fences of the ring `cluster` had stored when the process started. That
+   * includes fences which no longer exist.
+   */
+  stepsOfRing(cluster: string): readonly StoredStep[];
+  /**
    * Returns what this fence had stored about its ring when the process started, such as the members' addresses. The
    * data is returned however old it is, with its times converted to `clock`. The result is empty if the stored cluster
    * label differs from `label`.
@@ -59,9 +70,9 @@ export interface StateFile {
   ringOf(fence: string, label: Uint8Array): RingMemory;
   /**
    * Stores a stage. Resolves once the write has succeeded or failed, and after WRITE_WAIT_MS at the latest. Never
-   * rejects.
+   * rejects. `cluster` is the name of the fence's ring, and is stored only together with `manualStep`.
    */
-  save(fence: string, label: Uint8Array, stage: Stage, manualStep?: ManualStep): Promise<void>;
+  save(fence: string, label: Uint8Array, stage: Stage, manualStep?: ManualStep, cluster?: string): Promise<void>;
   /**
    * Stores the ring data of a fence whose stage is already stored. Resolves once the write has succeeded or failed.
    * Never rejects.
@@ -133,16 +144,23 @@ export async function openStateFile(options: StateFileOptions): Promise<StateFil
     },
     stageOf: (fence, label) => entryOf(atStart, fence, label) && entryOf(kept, fence, label)?.stage,
     manualStepOf: (fence, label) => entryOf(kept, fence, label)?.manualStep,
+    stepsOfRing: (cluster) =>
+      [...atStart.values()].flatMap((entry) => {
+        if (entry.cluster !== cluster || entry.manualStep === undefined) return [];
+        // If the wall clock has been set back, the stored time can be in the future.
+        return { step: entry.manualStep, storedMs: Math.min(Date.parse(entry.at) - wallAheadMs(clock), clock.now()) };
+      }),
     ringOf: (fence, label) =>
       shifted(entryOf(atStart, fence, label)?.ring ?? NO_RING, -wallAheadMs(clock), clock.now()),
-    save(fence, label, stage, manualStep) {
+    save(fence, label, stage, manualStep, cluster) {
       const before = entryOf(kept, fence, label);
       const isStored = before?.stage === stage && isDeepStrictEqual(before.manualStep, manualStep);
       if (isStored && problem === undefined) return Promise.resolve();
       // Reinserting moves the entry to the end, so the oldest entry is dropped first.
       kept.delete(fence);
       const at = new Date(clock.wallNow()).toISOString();
-      kept.set(fence, { stage, manualStep, label: hexOf(label), at, ring: before?.ring ?? NO_RING });
+      const ring = before?.ring ?? NO_RING;
+      kept.set(fence, { stage, manualStep, cluster: manualStep && cluster, label: hexOf(label), at, ring });
       for (const name of kept.keys()) if (kept.size > FENCES_KEPT_MAX) kept.delete(name);
       return within(clock, WRITE_WAIT_MS, write());
     },
@@ -273,15 +291,15 @@ function whyNotWritten(error: unknown): string {
 
 /**
  * The file is JSON, and its times are in milliseconds since the epoch. Version 1 has no `ring` field. These fields are
- * optional: `manualStep`, `heldFrom`, `app`, `appPort`, `podUid`, `joins` and `pod`. Older releases ignore the fields
- * that they do not know.
+ * optional: `manualStep`, `cluster`, `heldFrom`, `app`, `appPort`, `podUid`, `joins` and `pod`. Older releases ignore
+ * the fields that they do not know.
  *
  * If a fence has learned its app's cluster label, an older release that ignores `app` would cut that app off. To
  * prevent this, `stage` is stored as `observe`, and the real stage is stored in `app`. When a user has lowered the
  * stage, `heldFrom` records that change for releases that do not know `manualStep`.
  *
  *   {version: 2, fences: {NAME: {
- *     stage, manualStep: {kind, stage, sequence, atMs, isFleet, from, goal}, heldFrom, label (hex), at,
+ *     stage, manualStep: {kind, stage, sequence, atMs, isFleet, from, goal}, cluster, heldFrom, label (hex), at,
  *     app: {label (hex), wire, takesAny, stage},
  *     ring: {transport, appPort, podUid,
  *       joins: [{address, direction, hasLabel, members: [{name, address}]}],
@@ -329,6 +347,8 @@ export const NO_RING: RingMemory = { transport: undefined, addresses: [] };
 interface Entry {
   readonly stage: Stage;
   readonly manualStep: ManualStep | undefined;
+  /** The name of the ring that `manualStep` applies to. */
+  readonly cluster: string | undefined;
   readonly label: string;
   readonly at: string;
   readonly ring: RingMemory;
@@ -434,10 +454,12 @@ function formatRing({ transport, appPort, podUid, joins, addresses }: RingMemory
 
 function readEntry(value: unknown): (Omit<Entry, 'ring' | 'manualStep'> & { readonly ring: unknown }) | undefined {
   if (!isRecord(value)) return undefined;
-  const { stage, label, at, ring } = value;
+  const { stage, cluster, label, at, ring } = value;
   const known = STAGES.find((name) => name === stage);
   if (known === undefined || typeof label !== 'string' || typeof at !== 'string') return undefined;
-  return /^(?:[0-9a-f]{2}){1,255}$/.test(label) && at.length <= 40 ? { stage: known, label, at, ring } : undefined;
+  if (!/^(?:[0-9a-f]{2}){1,255}$/.test(label) || at.length > 40) return undefined;
+  const isName = typeof cluster === 'string' && cluster.length <= NAME_MAX_CHARS;
+  return { stage: known, cluster: isName ? cluster : undefined, label, at, ring };
 }
 
 /**

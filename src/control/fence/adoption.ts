@@ -108,7 +108,7 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
   const { context, env } = fence;
   const { clock, stateFile } = env;
   const { gossip } = fence.inspection;
-  const { memory, adoption, name, label, mode } = fence.config;
+  const { memory, adoption, name, label, cluster, mode } = fence.config;
   const own = createOwnAddresses(mode, env.network, clock.now);
   const admission = admissionOf(fence);
   const pace: Pace = new Pace({
@@ -258,7 +258,7 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
     },
     start() {
       logStart(fence, machine);
-      if (!machine.starting()) void stateFile?.save(name, label, machine.stage(), machine.manualStep());
+      if (!machine.starting()) void stateFile?.save(name, label, machine.stage(), machine.manualStep(), cluster);
       admission.start((rules) => {
         void fence.setRules({ admission: rules });
         starter?.querySources();
@@ -323,7 +323,7 @@ function createMachine(
 ): OwnedStageMachine {
   const { firstStage: first } = fence;
   const { clock, stateFile } = fence.env;
-  const { name, label, auto, adoption } = fence.config;
+  const { name, label, cluster, auto, adoption } = fence.config;
   return createStageMachine({
     clock,
     start: first,
@@ -354,7 +354,7 @@ function createMachine(
       return fence.setRules({ stage, starting: false, policy: incomingPolicy(fence) });
     },
     lastOrder: () => fence.ring.lastOrder(),
-    persist: (stage, manualStep) => stateFile?.save(name, label, stage, manualStep) ?? Promise.resolve(),
+    persist: (stage, manualStep) => stateFile?.save(name, label, stage, manualStep, cluster) ?? Promise.resolve(),
     onChange(change) {
       const { from, to, origin, force, by } = change;
       fence.log('warn', changeText(change), { from, to, origin, force, by, readiness: change.step?.readiness });

@@ -22,6 +22,7 @@ import {
   type StepOrder,
 } from '../adoption/manual-step.ts';
 import type { StageAnswer, StageRequest } from '../adoption/stage-guard.ts';
+import type { StoredStep } from '../adoption/state-file.ts';
 import { type GatewayAddress, NO_LEADER, type RingLeader } from '../fence/leader.ts';
 import type { FenceRing } from '../fence/parts.ts';
 import type { FenceState } from '../fence/state.ts';
@@ -39,7 +40,7 @@ export const RING_FOREIGN_LABELS_MAX = 3;
 /**
  * A fence may be removed after a user has lowered its stage. The ring then remembers the user's command for this long,
  * so that the leader can still learn of it. If the leader has already reported the command, the ring forgets it at
- * once.
+ * once. The same applies to a command in the state file, whose fence may be gone after a restart.
  */
 export const UNREPORTED_STEP_KEPT_MS = 600_000;
 
@@ -74,13 +75,21 @@ export class Ring implements FenceRing {
    * When a fence is removed, the ring keeps that fence's last manual stage change here, for fences that start later.
    */
   #removedFenceStep: { readonly step: ManualStep; readonly untilMs: number } | undefined;
+  readonly #storedSteps: readonly StoredStep[];
 
-  constructor({ cluster }: Pick<FenceConfig, 'cluster'>, discovery: Discovery, clock: Clock, leader = NO_LEADER) {
+  constructor(
+    { cluster }: Pick<FenceConfig, 'cluster'>,
+    discovery: Discovery,
+    clock: Clock,
+    leader = NO_LEADER,
+    storedSteps: readonly StoredStep[] = [],
+  ) {
     this.name = cluster;
     this.id = ringIdOf({ cluster });
     this.discovery = discovery;
     this.leader = leader;
     this.#clock = clock;
+    this.#storedSteps = storedSteps;
     this.answers = createSharedAnswers(clock, () => this.#fences.length > 1);
   }
 
@@ -123,7 +132,18 @@ export class Ring implements FenceRing {
    */
   manualSteps(): readonly ManualStep[] {
     const steps = this.#fences.map(({ adoption }) => adoption.machine.manualStep());
-    return [...steps, this.#stepOfRemovedFence()].filter((step) => step !== undefined);
+    return [...steps, this.#stepOfRemovedFence(), ...this.#unreportedStoredSteps()].filter(
+      (step) => step !== undefined,
+    );
+  }
+
+  /** Returns the recent commands from before this process started that the GossipRing has not recorded. */
+  #unreportedStoredSteps(): readonly ManualStep[] {
+    const reported = highestOrder([this.leader.fleetStep()]);
+    return this.#storedSteps
+      .filter(({ storedMs }) => this.#clock.now() - storedMs < UNREPORTED_STEP_KEPT_MS)
+      .map(({ step }) => step)
+      .filter(({ sequence, atMs }) => sequence > reported.sequence || atMs > reported.atMs);
   }
 
   #stepOfRemovedFence(): ManualStep | undefined {

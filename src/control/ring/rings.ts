@@ -5,6 +5,7 @@ import type { FenceConfig } from '../../inputs/config/resolve.ts';
 import { Discovery } from '../../inputs/discovery/discovery.ts';
 import { createDnsLookup, type DnsLookup } from '../../inputs/discovery/dns.ts';
 import type { PodLists } from '../../inputs/discovery/pod-lists.ts';
+import type { StoredStep } from '../adoption/state-file.ts';
 import type { RingLeader } from '../fence/leader.ts';
 import type { FenceState } from '../fence/state.ts';
 import type { RingReport } from './report.ts';
@@ -23,6 +24,8 @@ interface RingsOptions {
   readonly pods?: Pick<PodLists, 'of'>;
   /** Returns the leader's information about a ring. */
   readonly leaderOf?: (ring: string) => RingLeader;
+  /** Returns the manual stage changes that a ring's fences stored before this process started. */
+  readonly storedStepsOf?: (ring: string) => readonly StoredStep[];
 }
 
 export class Rings<Fence extends FenceState = FenceState> {
@@ -33,12 +36,14 @@ export class Rings<Fence extends FenceState = FenceState> {
   readonly #dns: DnsLookup;
   readonly #pods: RingsOptions['pods'];
   readonly #leaderOf: RingsOptions['leaderOf'];
+  readonly #storedStepsOf: RingsOptions['storedStepsOf'];
 
-  constructor({ clock, dns = createDnsLookup({ clock }), pods, leaderOf }: RingsOptions) {
+  constructor({ clock, dns = createDnsLookup({ clock }), pods, leaderOf, storedStepsOf }: RingsOptions) {
     this.#clock = clock;
     this.#dns = dns;
     this.#pods = pods;
     this.#leaderOf = leaderOf;
+    this.#storedStepsOf = storedStepsOf;
   }
 
   /** The fences of all rings, in the order in which they were added. It is always the same array. */
@@ -49,14 +54,17 @@ export class Rings<Fence extends FenceState = FenceState> {
   /** Returns the ring of the fence that `config` describes, and creates it if necessary. */
   of(config: Pick<FenceConfig, 'cluster' | 'label'>): Ring {
     const { cluster } = config;
-    const ring =
-      this.#rings.get(cluster) ??
-      new Ring(config, new Discovery(this.#dns, this.#pods?.of(cluster)), this.#clock, this.#leaderOf?.(cluster));
+    const ring = this.#rings.get(cluster) ?? this.#create(cluster);
     this.#rings.delete(cluster);
     const idle = [...this.#rings.values()].filter(({ fences }) => fences.length === 0);
     for (const { name } of idle.slice(0, -EMPTY_RINGS_MAX)) this.#rings.delete(name);
     this.#rings.set(cluster, ring);
     return ring;
+  }
+
+  #create(cluster: string): Ring {
+    const discovery = new Discovery(this.#dns, this.#pods?.of(cluster));
+    return new Ring({ cluster }, discovery, this.#clock, this.#leaderOf?.(cluster), this.#storedStepsOf?.(cluster));
   }
 
   add(fence: Fence): void {

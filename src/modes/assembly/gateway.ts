@@ -78,13 +78,19 @@ export class GatewayAssembly {
   #settings: GatewayFile;
   /** Undefined if the gateway was not installed by the Helm chart. */
   #coordination: Coordination | undefined;
+  #stateFile: StateFile | undefined;
 
   constructor(options: AssemblyOptions) {
     const { config, nodeName, clock, logDestination } = options;
     this.#options = options;
     this.#settings = options.settings;
     this.#podLists = createPodLists(clock);
-    this.rings = new Rings<Fence>({ clock, pods: this.#podLists, leaderOf: this.#leaderOf });
+    this.rings = new Rings<Fence>({
+      clock,
+      pods: this.#podLists,
+      leaderOf: this.#leaderOf,
+      storedStepsOf: (ring) => this.#stateFile?.stepsOfRing(ring) ?? [],
+    });
     this.log = createLog({
       ...config.log,
       ...(logDestination && { destination: logDestination }),
@@ -112,6 +118,7 @@ export class GatewayAssembly {
       isPlacedHere: (pod) => isPlacedHere(pod, addresses, namespaces),
     };
     const stateFile = await openConfiguredStateFile(config, log, clock);
+    this.#stateFile = stateFile;
     const refresh = () => gateway.refresh();
     const reload = await node.watchSettings((next) => {
       this.#settings = next;

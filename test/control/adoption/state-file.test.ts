@@ -92,6 +92,17 @@ t.test('the last command is stored with the stage, and a replaced fence gets the
   t.equal(stored().fences.traces.heldFrom, undefined, 'and no step down after a step up');
 });
 
+t.test("a ring's commands are found after a restart, without the names of their fences", async (t) => {
+  const file = join(t.testdir({}), 'state.json');
+  const down = manualStep('down', 'observe', { sequence: 3, atMs: 9, isFleet: true, goal: 'label' });
+  const first = await opened(file);
+  await first.state.save('traces-0', BLUE, 'observe', down, 'traces');
+  await first.state.save('logs-0', BLUE, 'enforce', undefined, 'logs');
+  const { state, clock } = await opened(file);
+  t.strictSame(state.stepsOfRing('traces'), [{ step: down, storedMs: clock.now() }]);
+  t.strictSame(state.stepsOfRing('logs'), []);
+});
+
 t.test('a step down that an earlier release has stored still applies', async (t) => {
   const fences = {
     released: entry({ stage: 'observe', heldFrom: 'label' }),

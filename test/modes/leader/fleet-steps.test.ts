@@ -1,5 +1,5 @@
 import t from 'tap';
-import type { FleetStep } from '../../../src/control/adoption/manual-step.ts';
+import type { FleetStep, ManualStep } from '../../../src/control/adoption/manual-step.ts';
 import { NO_LEADER, type RingLeader } from '../../../src/control/fence/leader.ts';
 import type { FenceState } from '../../../src/control/fence/state.ts';
 import { UNREPORTED_STEP_KEPT_MS } from '../../../src/control/ring/ring.ts';
@@ -26,10 +26,11 @@ const DOWN: FleetStep = { kind: 'down', stage: 'observe', sequence: 1, atMs: 10 
 const UP: FleetStep = { kind: 'up', stage: 'accept', sequence: 2, atMs: 20 };
 
 /** A gateway with one fence of the ring `tempo`. */
-function gatewayAt(first: Stage, leader: RingLeader = NO_LEADER) {
+function gatewayAt(first: Stage, leader: RingLeader = NO_LEADER, stored: readonly ManualStep[] = []) {
   const clock = createFakeClock();
   const config = configOf({ cluster: 'tempo' });
-  const ring = new Rings({ clock, leaderOf: () => leader }).of(config);
+  const storedStepsOf = () => stored.map((step) => ({ step, storedMs: clock.now() }));
+  const ring = new Rings({ clock, leaderOf: () => leader, storedStepsOf }).of(config);
   const startPod = (stage: Stage) => {
     const { machine } = machineAt(stage, { lastOrder: () => ring.lastOrder() });
     const adoption = { machine, admission: { expected: () => ['10.0.0.1', '10.0.0.2'] } };
@@ -105,6 +106,21 @@ t.test('a step down that the leader has not seen outlives its fences for a while
   t.strictSame(gateway.ring.recordedFleetStep(), DOWN);
   await gateway.clock.pass(UNREPORTED_STEP_KEPT_MS);
   t.equal(gateway.ring.recordedFleetStep(), undefined);
+});
+
+t.test('a restarted gateway applies and reports a recent stored command that the GossipRing lacks', async (t) => {
+  const stored: ManualStep = { ...DOWN, isFleet: true, from: 'enforce' };
+  const gateway = gatewayAt('enforce', NO_LEADER, [stored]);
+  t.strictSame(gateway.ring.recordedFleetStep(), DOWN);
+  await gateway.hear({});
+  t.strictSame(gateway.stages(), ['observe held']);
+  for (const published of [DOWN, UP]) {
+    const { ring } = gatewayAt('enforce', { ...NO_LEADER, fleetStep: () => published }, [stored]);
+    t.equal(ring.recordedFleetStep(), undefined, `the GossipRing has a step ${published.kind}`);
+  }
+  const late = gatewayAt('enforce', NO_LEADER, [stored]);
+  await late.clock.pass(UNREPORTED_STEP_KEPT_MS);
+  t.equal(late.ring.recordedFleetStep(), undefined);
 });
 
 t.test('a gateway stops reporting the step down of a removed fence after a later command', async (t) => {
