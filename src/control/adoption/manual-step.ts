@@ -76,6 +76,11 @@ export function isAfter(later: StepOrder | ManualStep, earlier: StepOrder): bool
   return isCountedLater && later.atMs >= earlier.atMs;
 }
 
+/** Whether records that reach up to the position `known` lack the command `step`. False if either is undefined. */
+export function isBehind(known: StepOrder | undefined, step: StepOrder | undefined): boolean {
+  return known !== undefined && step !== undefined && (known.sequence < step.sequence || known.atMs < step.atMs);
+}
+
 /**
  * Whether a new `--fleet` command for `stage` must be refused. It must be refused if `last` lowered the ring below
  * `stage`, and the issuer of the new command did not know about `last`. Commands from earlier Ringfence releases have

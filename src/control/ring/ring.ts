@@ -15,6 +15,7 @@ import {
   type FleetStep,
   highestOrder,
   isAfter,
+  isBehind,
   isSuperseded,
   lastFleetStep,
   type ManualStep,
@@ -143,7 +144,7 @@ export class Ring implements FenceRing {
     return this.#storedSteps
       .filter(({ storedMs }) => this.#clock.now() - storedMs < UNREPORTED_STEP_KEPT_MS)
       .map(({ step }) => step)
-      .filter(({ sequence, atMs }) => sequence > reported.sequence || atMs > reported.atMs);
+      .filter((step) => isBehind(reported, step));
   }
 
   #stepOfRemovedFence(): ManualStep | undefined {

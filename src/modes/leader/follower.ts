@@ -6,7 +6,7 @@
 
 import type { Clock } from '../../base/process/clock.ts';
 import { groupBy } from '../../base/process/group-by.ts';
-import { wasRaisedWithoutCommand } from '../../control/adoption/manual-step.ts';
+import { highestOrder, wasRaisedWithoutCommand } from '../../control/adoption/manual-step.ts';
 import type { Evidence } from '../../control/adoption/readiness/evidence.ts';
 import { isForeignMember } from '../../control/adoption/readiness/ownership.ts';
 import { foreignAddressesIn, nearestPossible } from '../../control/adoption/stage-guard.ts';
@@ -349,6 +349,7 @@ function reportOf(
   addresses: ReadonlyMap<string, readonly string[]>,
 ): Omit<ReportedRing, 'settings'> {
   const gateway = options.gateway();
+  const recordedOrder = highestOrder(ring.manualSteps());
   const { findings, signals } = ringHealth(ring, report, { ...options, gateway });
   const reading = readingOf(report, gateway);
   const { knocks } = foreignTrafficOf(reading);
@@ -405,6 +406,7 @@ function reportOf(
   );
   return {
     ring: ring.name,
+    recordedOrder,
     cutOff: cutOff && { ...cutOff, who: cutOff.who.slice(0, LISTED_MAX.outsiders) },
     ...stepBackFacts(ring, report),
     ...allowlistFacts(ring, options),

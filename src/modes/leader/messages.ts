@@ -133,6 +133,11 @@ const reportedRing = z.object({
   settings: z.string(),
   /** The digest of the gateway's current copy of the roster, which is the leader's list of the ring's fences. */
   roster: z.string().optional(),
+  /**
+   * The position of the last `ringfence stage` command that the ring's fences on this node have recorded. Earlier
+   * Ringfence releases omit this field.
+   */
+  recordedOrder: manualStepSchema.pick({ sequence: true, atMs: true }).optional(),
   verdict: verdictSchema,
   /**
    * The ring's findings, except purely informational ones. If several findings have the same code, only one is

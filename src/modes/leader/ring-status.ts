@@ -1,7 +1,7 @@
 /** Combines the reports of all nodes about one ring into the status of its GossipRing. Pure. */
 
 import { groups } from '../../base/process/group-by.ts';
-import type { FleetStep } from '../../control/adoption/manual-step.ts';
+import { type FleetStep, isBehind } from '../../control/adoption/manual-step.ts';
 import { longestWait } from '../../control/adoption/readiness/readiness.ts';
 import { spanText } from '../../control/adoption/readiness/texts.ts';
 import type { Settling } from '../../control/adoption/settling.ts';
@@ -14,6 +14,7 @@ import { withoutFigures } from '../../report/findings/released.ts';
 import { isoSeconds, sentences } from '../../report/findings/words.ts';
 import {
   isWithdrawn,
+  latestFleetStepOf,
   NO_FLEET_STEP,
   newCommandSince,
   reachedStageOf,
@@ -192,7 +193,11 @@ function manualStepOf({ nodes, before }: RingFacts): FleetStep | undefined {
   // node's gateway may have stored the lower stage for them.
   const isOpening = ({ report, waiting }: NodeFacts) =>
     waiting.length > 0 && !report?.fences.some(({ starting }) => !starting);
-  const isComplete = nodes.every((node) => node.isFresh && !isOpening(node));
+  // Fences that have yet to apply the command are above its stage too, although nobody has raised them.
+  const last = latestFleetStepOf([before]);
+  const hasYetToApply = ({ report }: NodeFacts) =>
+    report?.fences.some(({ starting }) => !starting) && isBehind(report.recordedOrder, last);
+  const isComplete = nodes.every((node) => node.isFresh && !isOpening(node) && !hasYetToApply(node));
   const lowest = isComplete ? reachedStageOf(started) : undefined;
   return ringFleetStep({ before, reported: nodes, lowest });
 }

@@ -304,6 +304,16 @@ t.test('the command that ends a step down names a stage above the fences that an
   matches(t, status.conditions[0]?.message, /run ringfence stage label --fleet/);
 });
 
+t.test('a step down does not end because of fences that have yet to apply it', async (t) => {
+  const before = statusOf([lowered('n1')], AUTO);
+  const fences = [reportedFence('a', { stage: 'accept' })];
+  const kindWith = (recordedOrder: ReportedRing['recordedOrder']) =>
+    statusOf([node('n2', { fences, recordedOrder })], { ...AUTO, before }).manualStep?.kind;
+  t.equal(kindWith({ sequence: 0, atMs: 0 }), 'down');
+  t.equal(kindWith(DOWN), 'ended', 'a user has raised the fence since');
+  t.equal(kindWith(undefined), 'ended', 'an earlier release does not report its records');
+});
+
 t.test('a gateway of an earlier release cannot withdraw a step down, so its fences still hold the ring', async (t) => {
   const released = { ...lowered('n2'), manualStep: undefined };
   const before = statusOf([lowered('n1'), released], AUTO);
