@@ -7,7 +7,7 @@ import { escapeText } from '../../core/protocol/codec/text.ts';
 import { type Finding, found } from './finding.ts';
 import { addressFindings, wrongAddressesIn } from './of-addresses.ts';
 import { reachabilityFindings } from './of-reachability.ts';
-import { type RingReading, suspectedMemberNames, whoAt } from './reading.ts';
+import { foreignMemberNames, type RingReading, suspectedMemberNames, whoAt } from './reading.ts';
 import { compareText } from './words.ts';
 
 /**
@@ -37,18 +37,21 @@ export function healthFindings(reading: RingReading): (Finding | false)[] {
     ...reachabilityFindings(reading, new Set([...misaddressed, ...suspects, ...rejecting])),
     protocol !== undefined && found('not_gossip', { ring, protocol }),
     unmet.length > 0 && found('never_met', { ring, who: whoAt(reading, unmet) }),
-    blockedUdp(reading),
+    blockedUdp(reading, new Set([...suspects, ...foreignMemberNames(reading)])),
     deadInstances(reading),
   ];
 }
 
-/** Reports blocked UDP gossip. The port may be blocked at either end, so the finding lists both ends. */
-function blockedUdp(reading: RingReading): Finding | false {
-  const fences = reading.fences.filter(
-    ({ isAppUp, healthProblems }) => isAppUp !== false && healthProblems.withoutDatagrams.length > 0,
-  );
+/**
+ * Reports blocked UDP gossip. The port may be blocked at either end, so the finding lists both ends. Another ring's
+ * fences are meant to drop our packets, so the members in `foreign` are skipped.
+ */
+function blockedUdp(reading: RingReading, foreign: ReadonlySet<string>): Finding | false {
+  const affected = ({ healthProblems }: RingReading['lowest']) =>
+    healthProblems.withoutDatagrams.filter(({ name }) => !foreign.has(name));
+  const fences = reading.fences.filter((fence) => fence.isAppUp !== false && affected(fence).length > 0);
   if (fences.length === 0) return false;
-  const members = fences.flatMap(({ healthProblems }) => healthProblems.withoutDatagrams);
+  const members = fences.flatMap(affected);
   return found('udp_blocked', {
     ring: reading.cluster,
     from: fences.map(({ app, config }) => escapeText(app ?? config.name)).sort(),

@@ -115,19 +115,34 @@ t.test('an instance in a key that no component uses is a note, also at an addres
   t.equal(withPod[0]?.code, 'instances_without_member', 'the component is down');
 });
 
-t.test('an app behind NAT blames its own address only if no ack reaches it', async (t) => {
-  const withoutAcksOf = (...addresses: string[]) => {
-    const fence = fedFence();
-    for (let i = 0; i < 4; i++) {
-      for (const address of addresses) {
-        const stream = { atMs: fence.context.now(), kind: 'stream', peer: { address, port: 7946 } } as const;
-        fence.inspection.gossip?.message(appFrame(stream), ping('', 'prod-0'));
-        fence.inspection.gossip?.frame(frame(stream), undefined);
-      }
-      fence.pass(10_000);
+/** For 40 s, the members at these addresses answer the app's pings only over TCP. */
+function loseAcks(fence: ReturnType<typeof fedFence>, addresses: readonly string[]) {
+  for (let i = 0; i < 4; i++) {
+    for (const address of addresses) {
+      const stream = { atMs: fence.context.now(), kind: 'stream', peer: { address, port: 7946 } } as const;
+      fence.inspection.gossip?.message(appFrame(stream), ping('', 'prod-0'));
+      fence.inspection.gossip?.frame(frame(stream), undefined);
     }
-    return fence;
-  };
+    fence.pass(10_000);
+  }
+  return fence;
+}
+
+t.test(
+  'UDP is not reported as blocked to a member that may be foreign, because its own fence may drop it',
+  async (t) => {
+    const fence = fedFence();
+    fence.inspection.gossip?.setIdentity({ cidrs: [], names: [], dns: ['10.0.0.0', '10.0.0.1', '10.0.0.2'] });
+    fence.hear(alive('other-1', '10.9.0.1'));
+    fence.pass(60_000);
+    const codes = await codesOf(loseAcks(fence, ['10.9.0.1']));
+    t.ok(codes.includes('merge_suspected'));
+    t.notOk(codes.includes('udp_blocked'));
+  },
+);
+
+t.test('an app behind NAT blames its own address only if no ack reaches it', async (t) => {
+  const withoutAcksOf = (...addresses: string[]) => loseAcks(fedFence(), addresses);
   const behindNat = { adoption: { own: { has: () => false, port: 7946 } } };
   t.equal((await codesOf(withoutAcksOf(), behindNat))[0], 'isolated');
   t.equal((await codesOf(withoutAcksOf('10.0.0.1'), behindNat))[0], 'udp_blocked');
