@@ -1,6 +1,8 @@
 /** The ways to fence a ring: a fence on each host, a sidecar in each pod, or one gateway for all pods. */
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
+import { STAGES } from '../../src/core/policy/stage.ts';
+import type { Status } from '../../src/report/admin/status.ts';
 import { eventually } from '../interop/alertmanagers.ts';
 import type { Dist } from '../lab/dist.ts';
 import { type Fence, startFence } from '../lab/fence.ts';
@@ -25,6 +27,8 @@ export interface Deployment {
   list(host: Host): Promise<void>;
   /** Lists a host and fences it, or replaces its fence. `mistake` is a word of the event `setting`. */
   fence(host: Host, mistake?: string): Promise<void>;
+  /** Brings the fences to the case's stage, once the ring has formed. */
+  reachStage(): Promise<void>;
   /** Announces that the host's member is about to leave. */
   terminate(host: Host): Promise<void>;
   /** Takes a host off the allowlist. */
@@ -38,6 +42,7 @@ export interface Deployment {
 export const UNFENCED: Deployment = {
   async list() {},
   async fence() {},
+  async reachStage() {},
   async terminate() {},
   async unlist() {},
   loseSource() {},
@@ -122,6 +127,9 @@ class OwnFences extends Listing implements Deployment {
     this.#fences.set(host, fence);
   }
 
+  /** These fences start at their configured stage. */
+  async reachStage(): Promise<void> {}
+
   override unlist(host: Host): Promise<void> {
     this.#fences.delete(host);
     return super.unlist(host);
@@ -186,9 +194,18 @@ class OneGateway extends Listing implements Deployment {
     await this.list(host, { annotations: mistakes[mistake] ?? {} });
     if (this.#isSourceLost) return;
     await eventually(`${host.name} has a fence`, PATIENCE_MS, async () => {
-      const { fences } = (await this.#gateway.get('/api/v1/status')) as { fences: readonly { name: string }[] };
+      const { fences } = (await this.#gateway.get('/api/v1/status')) as Status;
       return fences.some(({ name }) => name.includes(host.name));
     });
+  }
+
+  /** A gateway starts a new ring at `observe`, and would take minutes to advance it. */
+  async reachStage(): Promise<void> {
+    const fences = async () => ((await this.#gateway.get('/api/v1/status')) as Status).fences;
+    for (const stage of STAGES.slice(1, STAGES.indexOf(this.#case.stage) + 1)) {
+      for (const { name } of await fences())
+        await this.#gateway.post('/api/v1/stage', { fence: name, stage, force: true });
+    }
   }
 
   override async unlist(host: Host): Promise<void> {

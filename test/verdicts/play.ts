@@ -144,7 +144,7 @@ class Run {
   async #askAdminApis(): Promise<Reading[]> {
     const { deployment } = this.#fenced;
     const answers = deployment.reporters().map((reporter) =>
-      askAdminApi(reporter, this.#fenced.case, this.#elapsed).catch((error: unknown) => {
+      askAdminApi(reporter, this.#elapsed).catch((error: unknown) => {
         // The event may have stopped this fence during the request.
         if (deployment.reporters().some(({ process }) => process === reporter.process)) throw error;
         return [];

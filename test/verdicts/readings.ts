@@ -38,8 +38,8 @@ const OWN_SETTINGS = [
   'stages_apart',
 ];
 
-/** With only a CIDR, a fence cannot know whose a blocked joiner is. It then reports the signal `harm` as unknown. */
-export function readOverview({ verdict, rings, gateway }: Overview, hasOnlyCidr: boolean): Meaning {
+/** If a fence cannot know whether it blocks a member, it says that it may, and reports the signal `harm` as unknown. */
+export function readOverview({ verdict, rings, gateway }: Overview): Meaning {
   // Commits before the signals can be tested too.
   const signals = rings.flatMap((ring) => ring.signals ?? []);
   const has = (name: string, state: string) => signals.some((one) => one.name === name && one.state === state);
@@ -52,7 +52,7 @@ export function readOverview({ verdict, rings, gateway }: Overview, hasOnlyCidr:
       verdict.kind === 'cut_off' ||
       has('harm', 'bad') ||
       has('coverage', 'bad') ||
-      (hasOnlyCidr && has('harm', 'unknown')) ||
+      has('harm', 'unknown') ||
       problems.some((code) => OWN_SETTINGS.includes(code)),
     detail: [`${verdict.kind}(${verdict.code ?? ''})`, ...new Set(problems), ...notGood(signals)].join(' '),
   };

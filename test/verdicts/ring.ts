@@ -46,6 +46,7 @@ export class Ring {
     for (const host of hosts) await this.deployment.fence(host);
     for (const number of numbers) await this.start(number);
     if (!(await this.converges())) throw new Error(`the ring in ${this.lab.name} did not form`);
+    await this.deployment.reachStage();
   }
 
   /** `number` has one digit, so that no name or address begins with another. */

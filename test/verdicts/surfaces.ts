@@ -5,16 +5,15 @@ import { ADMIN_PORT } from '../lab/gateway.ts';
 import { fetchIn } from '../lab/http.ts';
 import { parseMetrics } from '../lab/metrics.ts';
 import type { Reporter } from './deployments.ts';
-import type { Case } from './draw.ts';
 import { type Reading, readExitCode, readMetrics, readOverview } from './readings.ts';
 
 const ADMIN_URL = `http://127.0.0.1:${ADMIN_PORT}`;
 
 /** Reads the overview and the metrics. `elapsed` returns the time since the event began. */
-export async function askAdminApi({ name, host }: Reporter, drawn: Case, elapsed: () => number): Promise<Reading[]> {
+export async function askAdminApi({ name, host }: Reporter, elapsed: () => number): Promise<Reading[]> {
   const when = { at: name, atMs: elapsed() };
   const overview = JSON.parse(await fetchIn(host, `${ADMIN_URL}/api/v1/overview`)) as Overview;
-  const readings: Reading[] = [{ surface: 'overview', ...when, ...readOverview(overview, drawn.allowlist === 'cidr') }];
+  const readings: Reading[] = [{ surface: 'overview', ...when, ...readOverview(overview) }];
   const metric = readMetrics(parseMetrics(await fetchIn(host, `${ADMIN_URL}/metrics`)));
   if (metric !== undefined) readings.push({ surface: 'metric', ...when, ...metric });
   return readings;
