@@ -7,7 +7,7 @@ import { isAtForeignAddress } from '../adoption/readiness/ownership.ts';
 import { knowsMembers, whyUnreadable } from '../adoption/readiness/situation.ts';
 import { AbsentMembers, isExpectedToGossip } from '../health/absent-members.ts';
 import type { AffectedPeer } from '../health/affected-peer.ts';
-import { type BlockedPeer, BlockedPeers, blockedPeerOf } from '../health/blocked-peers.ts';
+import { BLOCKED_MS, type BlockedPeer, BlockedPeers, blockedPeerOf } from '../health/blocked-peers.ts';
 import { FailedExchanges } from '../health/failed-exchanges.ts';
 import { type FailedJoin, FailedJoins } from '../health/failed-joins.ts';
 import type { Symptoms } from '../health/symptoms.ts';
@@ -109,7 +109,7 @@ export class SymptomWatch {
 
   #blockedPeers(nowMs: number): readonly BlockedPeer[] {
     const { context, config, env, rejections } = this.#fence;
-    const { machine, evidence, own } = this.#adoption;
+    const { admission, machine, evidence, own } = this.#adoption;
     // Another stage rejects other frames.
     const ongoing = this.#blocked.ongoing(nowMs).filter(({ lastMs }) => lastMs >= machine.sinceMs());
     if (ongoing.length === 0) return [];
@@ -119,13 +119,16 @@ export class SymptomWatch {
     const sorted = [...idle, ...expected].sort((a, b) => Number(isAliveOrSuspect(a)) - Number(isAliveOrSuspect(b)));
     const rows = new Map(sorted.map((row) => [row.address, row]));
     const foreignSenders = rejections.foreignPeers(nowMs);
+    const isListStale = admission
+      .sources()
+      .some(({ problem, lastSuccessMs }) => problem !== undefined && nowMs - lastSuccessMs >= BLOCKED_MS.span);
     return ongoing.flatMap((series) => {
       const { address } = series;
       const pod = env.podAt?.(address);
       if (own.has(address) || pod?.isTerminating) return [];
       const seemsForeign = pod === undefined ? foreignSenders.has(address) : !pod.rings.includes(ringIdOf(config));
       const isAllowed = context.admission().admits(address);
-      return blockedPeerOf(series, { row: rows.get(address), isAllowed, seemsForeign }) ?? [];
+      return blockedPeerOf(series, { row: rows.get(address), isAllowed, isListStale, seemsForeign }) ?? [];
     });
   }
 }

@@ -32,7 +32,7 @@ export interface RejectionSeries {
 
 export interface BlockedPeer extends AffectedPeer {
   readonly reason: RejectReason;
-  /** False if the peer is on the allowlist, but could also belong to another ring. */
+  /** False if the peer may be a member, but could also belong to another ring. */
   readonly isMember: boolean;
 }
 
@@ -84,6 +84,8 @@ export interface AddressKnowledge {
   /** The facts about the member or listed address, if there are any. */
   readonly row: Evidence | undefined;
   readonly isAllowed: boolean;
+  /** Whether a source of the allowlist keeps failing, so that the allowlist may lack new members. */
+  readonly isListStale: boolean;
   /** Whether the address has sent another cluster's label, or belongs to another ring's pod. */
   readonly seemsForeign: boolean;
 }
@@ -91,7 +93,7 @@ export interface AddressKnowledge {
 /** Returns undefined if the rejections are right, or if the peer has joined since. */
 export function blockedPeerOf(
   { address, firstMs, lastMs, attempts, reason, hasConnected }: RejectionSeries,
-  { row, isAllowed, seemsForeign }: AddressKnowledge,
+  { row, isAllowed, isListStale, seemsForeign }: AddressKnowledge,
 ): BlockedPeer | undefined {
   const isAlive = row?.state === 'alive';
   // Two unrelated incidents can hit a member that is otherwise well.
@@ -103,5 +105,5 @@ export function blockedPeerOf(
   if (isForeign) return undefined;
   const hasOurFence = row?.fence?.outcome === 'fence' && row.fence.atMs > firstMs;
   if (hasOurFence || (isAlive && isAllowed && ownershipOf(row, row).is === 'own')) return { ...peer, isMember: true };
-  return isAllowed && hasConnected ? { ...peer, isMember: false } : undefined;
+  return (isAllowed || isListStale) && hasConnected ? { ...peer, isMember: false } : undefined;
 }

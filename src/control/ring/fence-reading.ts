@@ -64,6 +64,11 @@ export interface FenceReading {
   readonly hasWrongKeys: boolean;
   /** Whether the fence's keys decrypt a peer's gossip but not the app's. That means that the app has the wrong key. */
   readonly hasWrongAppKey: boolean;
+  /**
+   * Whether the fence adds or strips the cluster label because of app.takes, although its app sends the opposite. The
+   * fence cannot check that setting.
+   */
+  readonly hasUnverifiedLabelMode: boolean;
   /** Set if the fence's app advertises a port that bypasses the fence. */
   readonly bypass: Bypass | undefined;
   /** Set if the fence's app runs as a user whose outbound gossip bypasses the fence. */
@@ -105,6 +110,7 @@ export function readFence(fence: FenceState, nowMs: number): FenceReading {
   const { machine, evidence } = fence.adoption;
   const situation = evidence.situation();
   const next = nextStage(fence);
+  const { sends, takes } = fence.labelModes;
   // Most rings adopt the cluster label that their apps use, but only some seconds after startup. Until then, the app's
   // label may differ from the fence's label. So report a mismatch only after WARM_UP_MS.
   const keepsOtherLabel = hasOtherLabel(situation) && nowMs - situation.watchedSinceMs > WARM_UP_MS;
@@ -131,6 +137,7 @@ export function readFence(fence: FenceState, nowMs: number): FenceReading {
     inspects: gossip !== undefined,
     hasWrongKeys: fence.inspection.keysMismatch() === true,
     hasWrongAppKey: hasWrongAppKey(fence),
+    hasUnverifiedLabelMode: !fence.config.learnedModes.includes('takes') && takes !== 'any' && takes !== sends,
     bypass: bypassOf(fence),
     wrongUser: fence.path.whyBypassed?.(),
     knowsMembers: knowsMembers(situation),

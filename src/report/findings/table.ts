@@ -543,8 +543,9 @@ const ROWS = {
     makesUnknown: 'harm',
     level: 'warning',
     verdict: 'unsure',
-    summary: 'An allowlisted address keeps being rejected.',
-    remedy: 'If it is yours, give it a fence. Otherwise remove it from the allowlist, or correct its join addresses.',
+    summary: 'An address that may be a member keeps being rejected.',
+    remedy:
+      'If it is yours, give it a fence with the same settings. Otherwise remove it from the allowlist, or correct its join addresses.',
     say: unexplained((ring) => `Ringfence may be blocking a member of ${ring}`, 'Join blocked'),
   },
   health_unknown: {

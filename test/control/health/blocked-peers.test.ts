@@ -40,8 +40,10 @@ t.test('only real rejections of gossip from a verified sender count', async (t) 
 t.test('whose rejections they are', async (t) => {
   const series = ongoing(EVERY_5_S, 50)[0] as RejectionSeries;
   const isMember = (known: Partial<AddressKnowledge>, change: Partial<RejectionSeries> = {}) =>
-    blockedPeerOf({ ...series, ...change }, { row: undefined, isAllowed: true, seemsForeign: false, ...known })
-      ?.isMember;
+    blockedPeerOf(
+      { ...series, ...change },
+      { row: undefined, isAllowed: true, isListStale: false, seemsForeign: false, ...known },
+    )?.isMember;
   const listed = row({ listed: true, state: undefined });
   t.equal(isMember({ row: listed }), true, 'a listed address');
   t.equal(isMember({ row: listed, seemsForeign: true }), false, 'a listed address with another label is unsure');
@@ -49,6 +51,7 @@ t.test('whose rejections they are', async (t) => {
   t.equal(isMember({}, { hasConnected: false }), undefined, 'it does not try to join');
   t.equal(isMember({ seemsForeign: true }), undefined, 'another ring inside the CIDR');
   t.equal(isMember({ isAllowed: false }), undefined, 'an address outside the allowlist');
+  t.equal(isMember({ isAllowed: false, isListStale: true }), false, 'an outdated allowlist may lack a new member');
   const fence = { outcome: 'fence', stage: 'enforce', starting: false, atMs: series.lastMs } as const;
   t.equal(isMember({ row: row({ listed: false, fence }), isAllowed: false }), true, 'it has a fence of this ring');
   const alive = row({ listed: true, state: 'alive', changedMs: 0 });

@@ -63,6 +63,17 @@ t.test('without a list of members, one that fails without leaving is unknown for
   t.strictSame(await after('prod-7', 90_000), [], 'it has left');
 });
 
+t.test('failing gossip behind an unverified label mode may be our fault', async (t) => {
+  const withModes = async (change: StateChange, takes: 'none' | 'own') => {
+    const fence = fenceWith(change);
+    const labelModes = { ...fence.labelModes, sends: 'none', takes } as const;
+    return notGood(await ringAt({ ...changed(fence, { config: { learnedModes: [] } }), labelModes }));
+  };
+  t.strictSame(await withModes(STALLS, 'own'), ['exchanges bad', 'harm unknown']);
+  t.strictSame(await withModes(STALLS, 'none'), ['exchanges bad']);
+  t.strictSame(await withModes({}, 'own'), []);
+});
+
 t.test('a bad signal says what was seen, between whom, since when, and what to check', async (t) => {
   const { verdict, signals } = await ringAt(fenceWith(STALLS));
   matches(t, verdict, { kind: 'unsure', text: /from prod-0 to prod-2 \(10\.0\.0\.2\).*stalled.* UTC\. Check .*MTU/ });

@@ -69,7 +69,7 @@ export function unexplainedFinding(
   if (verdicts.some((finding) => explains(finding, signal))) return undefined;
   const facts = { ring, seen, since: utcText(Date.parse(since)), who: peers };
   if (state === 'bad') return found(UNEXPLAINED[name], facts, peers.join());
-  if (name === 'harm') return found('joiner_blocked', facts, peers.join());
+  if (name === 'harm' && peers.length > 0) return found('joiner_blocked', facts, peers.join());
   if (wallMs - Date.parse(since) > BRIEFLY_UNKNOWN_MS) return found('health_unknown', facts, name);
   return verdicts.length > 0 ? undefined : found('signal_unknown', facts, name);
 }

@@ -6,7 +6,7 @@ import { escapeText } from '../../../core/protocol/codec/text.ts';
 import { unreachableMembers } from '../of-reachability.ts';
 import type { RingReading } from '../reading.ts';
 import { nameList } from '../words.ts';
-import { describePeers, GOOD, possiblyForeignNames, seenBy, whyGossipUnread } from './observations.ts';
+import { activeFences, describePeers, GOOD, possiblyForeignNames, seenBy, whyGossipUnread } from './observations.ts';
 import type { Measurement } from './signal.ts';
 
 /** Each text follows "The last attempt". */
@@ -69,9 +69,20 @@ export function measureHarm(reading: RingReading): Measurement {
   const members = blocked.filter(({ isMember }) => isMember);
   const reported = members.length > 0 ? members : blocked;
   const [first] = reported;
-  if (first === undefined) return GOOD;
+  if (first === undefined) return measureRewrites(reading);
   const described = describePeers(reading, reported);
   const fences = nameList(reported.map(({ fence }) => fence).sort());
   const text = `Ringfence keeps rejecting gossip with ${nameList(described.peers)} at the fence ${fences} (${first.reason}). ${REASON_SENTENCES[first.reason]}`;
   return { state: members.length > 0 ? 'bad' : 'unknown', text, ...described };
+}
+
+/** A fence also blocks gossip if it rewrites it to a form that the app drops. The fence cannot see those drops. */
+function measureRewrites(reading: RingReading): Measurement {
+  for (const { config, hasUnverifiedLabelMode, symptoms } of activeFences(reading)) {
+    const failures = [...symptoms.failedJoins, ...symptoms.failingPeers, ...symptoms.retriedPings];
+    if (!hasUnverifiedLabelMode || failures.length === 0) continue;
+    const text = `The fence ${config.name} rewrites the cluster label as app.takes tells it to, and its app's gossip keeps failing. If that setting is wrong, the app drops all gossip.`;
+    return { state: 'unknown', text, sinceMs: describePeers(reading, failures).sinceMs };
+  }
+  return GOOD;
 }
