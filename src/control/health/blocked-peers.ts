@@ -16,6 +16,9 @@ export const BLOCKED_MS = {
   pause: 75_000,
 } as const;
 
+/** With exponential backoff and jitter, as in dskit, a pause can be this many times as long as the previous one. */
+const BACKOFF_FACTOR_MAX = 4;
+
 /** The rejections of one address, without a longer pause than BLOCKED_MS.pause. */
 export interface RejectionSeries {
   readonly address: string;
@@ -57,11 +60,11 @@ export class BlockedPeers {
     this.#byAddress.put(peer.address, series, isAllowed);
   }
 
-  /** Returns the series that have lasted long enough and have not ended. One ends once two attempts are overdue. */
+  /** Returns the series that have lasted long enough and have not ended. One ends once the next attempt is overdue. */
   ongoing(nowMs: number): readonly RejectionSeries[] {
     this.#byAddress.prune(({ lastMs }) => nowMs - lastMs > BLOCKED_MS.pause);
     return this.#byAddress.values().filter(({ firstMs, lastMs, longestPauseMs }) => {
-      const overdueMs = 2 * Math.max(longestPauseMs, BLOCKED_MS.attempt);
+      const overdueMs = BACKOFF_FACTOR_MAX * Math.max(longestPauseMs, BLOCKED_MS.attempt);
       return lastMs - firstMs >= BLOCKED_MS.span && nowMs - lastMs <= overdueMs;
     });
   }

@@ -22,7 +22,8 @@ function ongoing(seconds: readonly number[], nowS: number, change: Partial<Rejec
 
 t.test('rejections count while they keep coming', async (t) => {
   t.equal(ongoing(EVERY_5_S, 55).length, 1);
-  t.equal(ongoing(EVERY_5_S, 61).length, 0, 'frequent attempts have stopped');
+  t.equal(ongoing(EVERY_5_S, 71).length, 0, 'frequent attempts have stopped');
+  t.equal(ongoing([0, 2, 6, 14, 24, 50], 104).length, 1, 'the backoff grows');
   t.equal(ongoing([0, 60], 125).length, 1, 'the next slow attempt is not overdue yet');
   t.equal(ongoing([0, 10, 20, 30], 30).length, 0, 'too short');
   t.equal(ongoing([0, 100], 100).length, 0, 'two incidents');
