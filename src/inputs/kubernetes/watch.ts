@@ -118,6 +118,20 @@ async function* listPages<T>(
   } while (next !== '');
 }
 
+/** For each client, when its watches next retry their first lists. */
+const firstListRetryMs = new WeakMap<KubernetesApi, number>();
+
+/**
+ * Returns a random delay of up to `maxMs`, which ends at the same time for all watches of `api`. A gateway uses its
+ * cached pods until several lists have arrived. With separate delays, it would always wait for the longest one.
+ */
+function firstListDelayMs(api: KubernetesApi, nowMs: number, maxMs: number): number {
+  const plannedMs = (firstListRetryMs.get(api) ?? nowMs) - nowMs;
+  const delayMs = plannedMs > 0 && plannedMs <= maxMs ? plannedMs : Math.random() * maxMs;
+  firstListRetryMs.set(api, nowMs + delayMs);
+  return delayMs;
+}
+
 /** Watches one collection. */
 function createSingleWatch<T extends { readonly uid: string }>(
   collection: Collection<T>,
@@ -214,7 +228,8 @@ function createSingleWatch<T extends { readonly uid: string }>(
     // clients reconnect at the same moment after the API server restarts.
     const backoffMs = backoff.next();
     const pauseMs = lastedMs >= WATCH_SECONDS * 1_000 ? 0 : backoffMs;
-    cancel = clock.after(waitMs + Math.random() * pauseMs, () => void round());
+    const jitterMs = isSynced ? Math.random() * pauseMs : firstListDelayMs(api, clock.now(), pauseMs);
+    cancel = clock.after(waitMs + jitterMs, () => void round());
   };
 
   return {

@@ -233,6 +233,17 @@ t.test('several namespaces are watched as one', async (t) => {
   t.strictSame(problems, ['may not']);
 });
 
+t.test('the first lists of one client are retried together', async (t) => {
+  const { next, isQuiet, clock } = startWatch(['traces', 'logs']);
+  for (let failures = 0; failures < 6; failures++) {
+    const requests = [await next(), await next()];
+    for (const request of requests) request.fail(new ApiError('refuses connections'));
+    while (await isQuiet()) await clock.pass(100);
+  }
+  const paths = [(await next()).path, (await next()).path];
+  t.strictSame(paths.sort(), ['/api/v1/namespaces/logs/pods', '/api/v1/namespaces/traces/pods']);
+});
+
 t.test('a pod that two selectors fit is known once, and stays until neither does', async (t) => {
   const { next, watch, known } = startWatch([], ['app=tempo', 'part-of=ring']);
   const [tempo, ring] = [await next(), await next()];
