@@ -24,8 +24,8 @@ export interface Judgement {
 
 type Rule = 'false healthy' | 'Ringfence not named' | 'harmed without a fault' | 'false problem' | 'source lost';
 
-export function judge({ event }: Case, recording: Recording): Judgement {
-  const { fault } = EVENTS[event];
+export function judge(drawn: Case, recording: Recording): Judgement {
+  const { fault } = EVENTS[drawn.event];
   const { fenced, twin, readings } = recording;
   const isRingfenceAtFault = fault === 'fence' || fault === 'source';
   const whileUnhealthy = readings.filter(({ atMs }) => isUnhealthyAt(fenced, atMs));
@@ -39,7 +39,7 @@ export function judge({ event }: Case, recording: Recording): Judgement {
   };
 
   if (isUnhealthy) {
-    const informed = whileUnhealthy.filter((reading) => mustKnow(reading, recording));
+    const informed = whileUnhealthy.filter((reading) => mustKnow(drawn, reading, recording));
     apply('false healthy', summarise(informed.filter(({ saysHealthy }) => saysHealthy)));
   }
   if (isUnhealthy && wereHealthy(twin, fault !== 'network')) {
@@ -56,10 +56,16 @@ export function judge({ event }: Case, recording: Recording): Judgement {
 }
 
 /** A fence sees only its own app's traffic. A bystander's fence must know of a fault only if it asks the others. */
-function mustKnow({ surface, at, atMs }: Reading, { fenced, involved }: Recording): boolean {
-  if (at === GATEWAY || surface === 'status --fleet' || involved.includes(at)) return true;
+function mustKnow(drawn: Case, { surface, at, atMs }: Reading, { fenced, involved }: Recording): boolean {
+  if (at === GATEWAY || involved.includes(at)) return true;
+  if (surface === 'status --fleet' && !isNewcomerUnknowable(drawn)) return true;
   const ofOwnApp = fenced.filter(({ member }) => member === at);
   return isUnhealthyAt(ofOwnApp, atMs);
+}
+
+/** If nothing lists a new member and it sends another cluster label, the others see exactly what a foreign one sends. */
+function isNewcomerUnknowable({ allowlist, event, words }: Case): boolean {
+  return allowlist === 'cidr' && event === 'setting' && words.join(' ') === 'label new';
 }
 
 /** Returns the last overview of each fence, unless one of them says that Ringfence is involved. */

@@ -94,7 +94,10 @@ export class SymptomWatch {
     const unanswered = new Set(gossip.openJoins.all(nowMs).map(({ address }) => address));
     return joins
       .filter(({ address }) => !own.has(address) && !departed.has(address))
-      .filter(({ address, result }) => result !== 'completed' || unanswered.has(address));
+      .filter(({ address, result }) => result !== 'completed' || unanswered.has(address))
+      .map((join) =>
+        join.result === 'completed' ? { ...join, peerError: gossip.peerRejections.lastError(join.address) } : join,
+      );
   }
 
   #retriedPings(nowMs: number): readonly AffectedPeer[] {

@@ -12,6 +12,8 @@ export const JOIN_WITHIN_MS = 45_000;
 export interface FailedJoin extends AffectedPeer {
   /** How the last attempt ended. `completed` means that the peer responded, but not with its member table. */
   readonly result: ExchangeResult | 'unreachable';
+  /** Set if the peer's fence has rejected the join. Escaped. */
+  readonly peerError?: string | undefined;
 }
 
 export class FailedJoins {

@@ -60,6 +60,7 @@ import { type MergeWarning, mergeWarnings } from './merge/warnings.ts';
 import { type Contact, contactOf, OpenJoins } from './open-joins.ts';
 import { type IsUnfenced, OtherPorts } from './other-ports.ts';
 import type { GossipedPartitionRing } from './partition-rings.ts';
+import { PeerRejections } from './peer-rejections.ts';
 import { PingRetries } from './ping-retries.ts';
 import { SecondAddresses } from './second-addresses.ts';
 import { ANY_PORT, SenderTable } from './senders.ts';
@@ -209,6 +210,7 @@ export class GossipView {
   readonly indirectJoins: IndirectJoins;
   readonly lostDatagrams: LostDatagrams;
   readonly pingRetries: PingRetries;
+  readonly peerRejections = new PeerRejections();
   readonly wrongAddresses: WrongAddresses;
   readonly suspicions: Suspicions;
   /**
@@ -323,6 +325,7 @@ export class GossipView {
       this.#noteOtherPod(source, { name: message.Node, ...source.peer });
     }
     if (message.type === 'ping' || message.type === 'indirectPing') this.#secondAddresses.ping(source, message);
+    if (message.type === 'err') this.peerRejections.record(source, message.Error);
     const isOwn = isOwnGossip(source);
     if (!isOwn && !isForeignGossip(source)) return;
     if (message.type === 'alive') this.foreignMembers.alive(source, tupleOf(message.Node, message), 'alive');

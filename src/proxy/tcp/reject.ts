@@ -3,6 +3,7 @@
  * it reads. So the fence must drain the rest of the request, while the error message waits in the client's receive
  * buffer. If the fence closed the socket earlier, the connection would be reset and the error message would be lost.
  */
+import { FENCE_ERROR_PREFIX } from '../../core/gossip/peer-rejections.ts';
 import type { Direction } from '../../core/policy/decide.ts';
 import { type RejectReason, SHIELD_REASONS } from '../../core/policy/reason.ts';
 import { MESSAGE_TYPE } from '../../core/protocol/message-type.ts';
@@ -49,7 +50,7 @@ export function rejectStream(socket: StreamSocket, stream: RejectedStream, setti
     (header.transport === 'native' || header.transport === 'dskit' || isAlertmanagerStream(header)) &&
     (header.messageType !== MESSAGE_TYPE.encrypt || seal !== undefined);
   if (rejectStreams === 'explain' && explainable) {
-    const answer = encodeErrorFrame(explain(stream));
+    const answer = encodeErrorFrame(`${FENCE_ERROR_PREFIX}${explain(stream)}`);
     socket.end(seal === undefined ? answer : seal(answer));
     drain.start(socket);
   } else if (rejectStreams === 'silent' || (rejectStreams === 'explain' && header.kind === 'packet')) {
@@ -110,13 +111,13 @@ class Drain extends IdleOwner {
  * does not learn which label would be accepted.
  */
 function explain({ header, direction, reason }: RejectedStream): string {
-  if (MALFORMED.has(reason)) return `ringfence: the stream's label header is malformed (${reason})`;
-  if (reason === 'label_foreign') return `ringfence: label "${escapeLabel(header.label)}" is not accepted here`;
-  if (reason === 'label_missing') return 'ringfence: streams without a label are not accepted here';
-  if (SHIELDED.has(reason) || reason === 'hold_limit') return `ringfence: the stream is not let through (${reason})`;
+  if (MALFORMED.has(reason)) return `the stream's label header is malformed (${reason})`;
+  if (reason === 'label_foreign') return `label "${escapeLabel(header.label)}" is not accepted here`;
+  if (reason === 'label_missing') return 'streams without a label are not accepted here';
+  if (SHIELDED.has(reason) || reason === 'hold_limit') return `the stream is not let through (${reason})`;
   const side = direction === 'outbound' ? 'the peer that was dialled' : 'the peer';
   const label = header.label.length === 0 ? 'without a label' : `with label "${escapeLabel(header.label)}"`;
-  return `ringfence: ${side} is not admitted (stream ${label})`;
+  return `${side} is not admitted (stream ${label})`;
 }
 
 /** Formats a label for any log line: printable ASCII stays, other bytes become \\xNN, and long labels are truncated. */

@@ -33,6 +33,18 @@ t.test('a ring is healthy only if every signal is good', async (t) => {
     [{ path: { appUp: () => false } }, 'signal_unknown', 'members unknown'],
     [STALLS, 'exchanges_failing', 'exchanges bad'],
     [{ symptoms: { failedJoins: [{ ...PEER, result: 'closed' }] } }, 'exchanges_failing', 'exchanges bad'],
+    [
+      { symptoms: { failedJoins: [{ ...PEER, result: 'rejected' }] } },
+      'exchanges_failing',
+      'exchanges bad',
+      'harm unknown',
+    ],
+    [
+      { symptoms: { failedJoins: [{ ...PEER, result: 'completed', peerError: 'not admitted' }] } },
+      'exchanges_failing',
+      'exchanges bad',
+      'harm unknown',
+    ],
     [{ symptoms: { retriedPings: [PEER] } }, 'signal_unknown', 'exchanges unknown'],
     [{ symptoms: { retriedPings: [{ ...PEER, sinceMs: NOW_MS - 62_000 }] } }, 'health_unknown', 'exchanges unknown'],
     [blocked(true), 'member_blocked', 'harm bad'],

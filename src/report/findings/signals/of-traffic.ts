@@ -19,6 +19,10 @@ const RESULT_TEXTS: Readonly<Record<FailedJoin['result'], string>> = {
   completed: 'got a response without a member list',
 };
 
+function resultText({ result, peerError }: Pick<FailedJoin, 'result' | 'peerError'>): string {
+  return peerError === undefined ? RESULT_TEXTS[result] : `was rejected by the peer's fence (${peerError})`;
+}
+
 export function measureExchanges(reading: RingReading): Measurement {
   const joins = seenBy(reading, ({ failedJoins }) => failedJoins);
   const foreign = possiblyForeignNames(reading);
@@ -39,7 +43,7 @@ export function measureExchanges(reading: RingReading): Measurement {
     joins.length > 0
       ? `${apps} tried to join ${peers}, and still knows no other member.`
       : `Connections from ${apps} to ${peers} keep failing.`;
-  return { state: 'bad', text: `${what} The last attempt ${RESULT_TEXTS[first.result]}.`, ...described };
+  return { state: 'bad', text: `${what} The last attempt ${resultText(first)}.`, ...described };
 }
 
 /** On a slow link the acks are merely late, and gossip works. So retried pings leave the signal unknown, not bad. */
@@ -69,11 +73,22 @@ export function measureHarm(reading: RingReading): Measurement {
   const members = blocked.filter(({ isMember }) => isMember);
   const reported = members.length > 0 ? members : blocked;
   const [first] = reported;
-  if (first === undefined) return measureRewrites(reading);
+  if (first === undefined) return measureRejectedJoins(reading) ?? measureRewrites(reading);
   const described = describePeers(reading, reported);
   const fences = nameList(reported.map(({ fence }) => fence).sort());
   const text = `Ringfence keeps rejecting gossip with ${nameList(described.peers)} at the fence ${fences} (${first.reason}). ${REASON_SENTENCES[first.reason]}`;
   return { state: members.length > 0 ? 'bad' : 'unknown', text, ...described };
+}
+
+/** The rejections are right if the app's join addresses are wrong, so they leave the signal unknown. */
+function measureRejectedJoins(reading: RingReading): Measurement | undefined {
+  const rejected = seenBy(reading, ({ failedJoins }) => failedJoins).filter(
+    ({ result, peerError }) => result === 'rejected' || peerError !== undefined,
+  );
+  if (rejected.length === 0) return undefined;
+  const apps = nameList(rejected.map(({ app }) => app).sort());
+  const text = `Ringfence has rejected the joins of ${apps}. If the join addresses are right, compare the cluster label and the allowlist at both ends.`;
+  return { state: 'unknown', text, sinceMs: describePeers(reading, rejected).sinceMs };
 }
 
 /** A fence also blocks gossip if it rewrites it to a form that the app drops. The fence cannot see those drops. */
