@@ -1,7 +1,6 @@
 /** The ways to fence a ring: a fence on each host, a sidecar in each pod, or one gateway for all pods. */
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { STAGES } from '../../src/core/policy/stage.ts';
 import type { Status } from '../../src/report/admin/status.ts';
 import { eventually } from '../interop/alertmanagers.ts';
 import type { Dist } from '../lab/dist.ts';
@@ -199,13 +198,12 @@ class OneGateway extends Listing implements Deployment {
     });
   }
 
-  /** A gateway starts a new ring at `observe`, and would take minutes to advance it. */
+  /** If `accept` is configured, a gateway starts a new ring at `observe`, and advances it only after half a minute. */
   async reachStage(): Promise<void> {
-    const fences = async () => ((await this.#gateway.get('/api/v1/status')) as Status).fences;
-    for (const stage of STAGES.slice(1, STAGES.indexOf(this.#case.stage) + 1)) {
-      for (const { name } of await fences())
-        await this.#gateway.post('/api/v1/stage', { fence: name, stage, force: true });
-    }
+    const { stage } = this.#case;
+    const { fences } = (await this.#gateway.get('/api/v1/status')) as Status;
+    for (const { name } of fences.filter((fence) => fence.stage !== stage))
+      await this.#gateway.post('/api/v1/stage', { fence: name, stage, force: true });
   }
 
   override async unlist(host: Host): Promise<void> {
