@@ -63,9 +63,9 @@ function mustKnow(drawn: Case, { surface, at, atMs }: Reading, { fenced, involve
   return isUnhealthyAt(ofOwnApp, atMs);
 }
 
-/** If nothing lists a new member and it sends another cluster label, the others see exactly what a foreign one sends. */
+/** Nothing lists such a member. With another cluster label it looks foreign, and with a wrong allowlist it reaches no one. */
 function isNewcomerUnknowable({ allowlist, event, words }: Case): boolean {
-  return allowlist === 'cidr' && event === 'setting' && words.join(' ') === 'label new';
+  return allowlist === 'cidr' && event === 'setting' && ['label new', 'allowlist new'].includes(words.join(' '));
 }
 
 /** Returns the last overview of each fence, unless one of them says that Ringfence is involved. */

@@ -67,6 +67,7 @@ export class SymptomWatch {
     const nowMs = this.#fence.context.now();
     return {
       absent: this.#absent.all(),
+      recurringAbsences: this.#absent.recurring(nowMs),
       failingPeers: this.#exchanges.failing(nowMs),
       failedJoins: this.#failedJoins(nowMs),
       retriedPings: this.#retriedPings(nowMs),
@@ -131,7 +132,8 @@ export class SymptomWatch {
       if (own.has(address) || pod?.isTerminating) return [];
       const seemsForeign = pod === undefined ? foreignSenders.has(address) : !pod.rings.includes(ringIdOf(config));
       const isAllowed = context.admission().admits(address);
-      return blockedPeerOf(series, { row: rows.get(address), isAllowed, isListStale, seemsForeign }) ?? [];
+      const known = { row: rows.get(address), isAllowed, isListStale, seemsForeign, isAppAlone: this.#isAlone };
+      return blockedPeerOf(series, known) ?? [];
     });
   }
 }

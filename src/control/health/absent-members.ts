@@ -23,8 +23,18 @@ export function isExpectedToGossip({ state, fence }: Evidence, pod: PodPhase | u
   return state !== undefined || fence?.outcome !== 'none';
 }
 
+/** If a member is missing again within this time after its return, the two absences form one series. */
+export const BRIEF_RETURN_MS = 15_000;
+
+interface AbsenceSeries extends AffectedPeer {
+  readonly count: number;
+  /** When the last absence ended. Undefined while it lasts. */
+  readonly endedMs: number | undefined;
+}
+
 export class AbsentMembers {
   #absent = new Map<string, AffectedPeer>();
+  readonly #series = new Map<string, AbsenceSeries>();
 
   /** `missing` holds the expected members that are not alive now. */
   update(missing: readonly Pick<Evidence, 'name' | 'address'>[], nowMs: number): void {
@@ -32,9 +42,36 @@ export class AbsentMembers {
     this.#absent = new Map();
     for (const { name, address } of missing)
       this.#absent.set(address, { name, address, sinceMs: before.get(address)?.sinceMs ?? nowMs });
+    this.#updateSeries(nowMs);
   }
 
   all(): readonly AffectedPeer[] {
     return [...this.#absent.values()];
   }
+
+  /** Returns the members that keep going missing, and return only briefly. */
+  recurring(nowMs: number): readonly AffectedPeer[] {
+    return [...this.#series.values()]
+      .filter((series) => series.count > 1 && !isOver(series, nowMs))
+      .filter(({ sinceMs, endedMs = nowMs }) => endedMs - sinceMs >= ABSENT_AFTER_MS)
+      .map(({ name, address, sinceMs }) => ({ name, address, sinceMs }));
+  }
+
+  #updateSeries(nowMs: number): void {
+    for (const [address, series] of this.#series) {
+      if (isOver(series, nowMs)) this.#series.delete(address);
+      else if (!this.#absent.has(address)) this.#series.set(address, { ...series, endedMs: series.endedMs ?? nowMs });
+    }
+    for (const [address, absence] of this.#absent) {
+      const series = this.#series.get(address);
+      if (series === undefined || series.name !== absence.name)
+        this.#series.set(address, { ...absence, count: 1, endedMs: undefined });
+      else if (series.endedMs !== undefined)
+        this.#series.set(address, { ...series, count: series.count + 1, endedMs: undefined });
+    }
+  }
+}
+
+function isOver({ endedMs }: AbsenceSeries, nowMs: number): boolean {
+  return endedMs !== undefined && nowMs - endedMs > BRIEF_RETURN_MS;
 }

@@ -31,6 +31,8 @@ export interface RejectionSeries {
   reason: RejectReason;
   /** Whether the peer has opened a connection, as it does to join. */
   hasConnected: boolean;
+  /** Whether our app has sent gossip to the peer. */
+  isDestination: boolean;
 }
 
 export interface BlockedPeer extends AffectedPeer {
@@ -57,6 +59,7 @@ export class BlockedPeers {
     series.lastMs = atMs;
     series.reason = reason;
     series.hasConnected ||= direction === 'inbound' && kind === 'stream';
+    series.isDestination ||= direction === 'outbound';
     this.#byAddress.put(peer.address, series, isAllowed);
   }
 
@@ -72,7 +75,7 @@ export class BlockedPeers {
 
 function newSeries(address: string, atMs: number, reason: RejectReason): RejectionSeries {
   const times = { firstMs: atMs, lastMs: atMs, attemptMs: atMs, longestPauseMs: 0 };
-  return { address, ...times, attempts: 1, reason, hasConnected: false };
+  return { address, ...times, attempts: 1, reason, hasConnected: false, isDestination: false };
 }
 
 function blocksGossip({ wouldRejectAt, reason, direction, transport, kind }: Rejection): boolean {
@@ -91,12 +94,14 @@ export interface AddressKnowledge {
   readonly isListStale: boolean;
   /** Whether the address has sent another cluster's label, or belongs to another ring's pod. */
   readonly seemsForeign: boolean;
+  /** Whether our app knows no other alive member. */
+  readonly isAppAlone: boolean;
 }
 
 /** Returns undefined if the rejections are right, or if the peer has joined since. */
 export function blockedPeerOf(
-  { address, firstMs, lastMs, attempts, reason, hasConnected }: RejectionSeries,
-  { row, isAllowed, isListStale, seemsForeign }: AddressKnowledge,
+  { address, firstMs, lastMs, attempts, reason, hasConnected, isDestination }: RejectionSeries,
+  { row, isAllowed, isListStale, seemsForeign, isAppAlone }: AddressKnowledge,
 ): BlockedPeer | undefined {
   const isAlive = row?.state === 'alive';
   // Two unrelated incidents can hit a member that is otherwise well.
@@ -105,6 +110,8 @@ export function blockedPeerOf(
   const isForeign = seemsForeign || (row !== undefined && isAtForeignAddress(row));
   // Either the member has the wrong cluster label, or the list of members is wrong.
   if (row?.listed) return { ...peer, isMember: !isForeign };
+  // Our app may have been assigned to the wrong ring. But an app also keeps dialling its ring's former members.
+  if (isAppAlone && isDestination && !row?.isFormer) return { ...peer, isMember: false };
   if (isForeign) return undefined;
   const hasOurFence = row?.fence?.outcome === 'fence' && row.fence.atMs > firstMs;
   if (hasOurFence || (isAlive && isAllowed && ownershipOf(row, row).is === 'own')) return { ...peer, isMember: true };

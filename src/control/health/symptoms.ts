@@ -6,6 +6,7 @@ import type { FailedJoin } from './failed-joins.ts';
 /** The symptoms that one fence sees. Except for `absent`, they are listed only once they have lasted. */
 export interface Symptoms {
   readonly absent: readonly AffectedPeer[];
+  readonly recurringAbsences: readonly AffectedPeer[];
   readonly failingPeers: readonly FailingPeer[];
   readonly failedJoins: readonly FailedJoin[];
   /** The live members to which the app keeps retrying its pings over TCP. */

@@ -1,6 +1,5 @@
 /** The findings about unfenced gossip ports in a ring's pods. */
 import { groups } from '../../base/process/group-by.ts';
-import type { GatewayState } from '../../control/telemetry/gateway-state.ts';
 import { type Finding, found } from './finding.ts';
 import type { RingReading } from './reading.ts';
 import { nameList } from './words.ts';
@@ -8,9 +7,8 @@ import { nameList } from './words.ts';
 /** The most ports that are reported for one ring. */
 const PORTS_MAX = 5;
 
-export function unfencedPortFindings(ring: string, gateway: GatewayState | undefined): Finding[] {
-  const ofRing = gateway?.unfencedPorts().filter((one) => one.ring === ring) ?? [];
-  return groups(ofRing, ({ port, advice }) => `${port} ${advice}`)
+export function unfencedPortFindings(reading: RingReading): Finding[] {
+  return groups(reading.unfencedPorts(), ({ port, advice }) => `${port} ${advice}`)
     .slice(0, PORTS_MAX)
     .map((same) => {
       const [{ port, isWan, advice }] = same;

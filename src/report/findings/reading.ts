@@ -4,7 +4,7 @@ import type { SuspectInstance } from '../../control/ring/deviations.ts';
 import type { ClassifiedMember } from '../../control/ring/members.ts';
 import type { RingPod } from '../../control/ring/orphans.ts';
 import { foreignNameKey, type RingReport } from '../../control/ring/report.ts';
-import type { GatewayState, OtherPorts } from '../../control/telemetry/gateway-state.ts';
+import type { GatewayState, OtherPorts, UnfencedPort } from '../../control/telemetry/gateway-state.ts';
 import { type PeerText, peerTextOf } from '../../control/telemetry/peer-text.ts';
 import { isAliveOrSuspect } from '../../core/gossip/members.ts';
 import { escapeBytes, escapeText } from '../../core/protocol/codec/text.ts';
@@ -28,6 +28,8 @@ export interface RingReading extends RingReport {
   pods(): readonly RingPod[];
   /** The local pods that listen on other ports instead of the ring's gossip port. */
   otherPorts(): readonly (OtherPorts & { readonly pod: string })[];
+  /** The open gossip ports of the ring's local pods that have no fence. */
+  unfencedPorts(): readonly UnfencedPort[];
   /**
    * Returns the escaped name of the foreign member at `address`. Uses the name from frames that this member sent with
    * the cluster label `label`. If there is no such name, uses the name of the member's pod. Returns null if that is
@@ -64,6 +66,7 @@ export function readingOf(report: RingReport, gateway: GatewayState | undefined)
       (gateway?.pods() ?? []).flatMap(({ name, otherPorts }) =>
         otherPorts?.ring === report.id ? { ...otherPorts, pod: name } : [],
       ),
+    unfencedPorts: () => gateway?.unfencedPorts().filter(({ ring }) => ring === report.id) ?? [],
     foreignName(address, label) {
       const pod = gateway?.podAt(address);
       return report.foreignNames.get(foreignNameKey(address, label)) ?? (pod?.rings.includes(label) ? pod.name : null);

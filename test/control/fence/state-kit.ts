@@ -166,7 +166,16 @@ export function fenceState(change: StateChange = {}): { readonly fence: FenceSta
         removable: unknown,
       },
     },
-    symptoms: { read: () => ({ absent: [], failingPeers: [], failedJoins: [], retriedPings: [], blocked: [] }) },
+    symptoms: {
+      read: () => ({
+        absent: [],
+        failingPeers: [],
+        failedJoins: [],
+        retriedPings: [],
+        recurringAbsences: [],
+        blocked: [],
+      }),
+    },
     counterBuffers: () => [buffer],
   };
   return { fence: changed(fence, change), counters: createCounters(buffer) };

@@ -29,3 +29,19 @@ t.test('an absence starts again after the member was back', async (t) => {
     { ...b, sinceMs: 3 },
   ]);
 });
+
+t.test('a member that returns only briefly keeps counting', async (t) => {
+  /** The member goes missing at the first of `seconds`, returns at the second, and so on. */
+  const isRecurring = (seconds: readonly number[], nowS: number) => {
+    const absent = new AbsentMembers();
+    for (const [i, second] of seconds.entries())
+      absent.update(i % 2 === 0 ? [{ name: 'a', address: '10.0.0.1' }] : [], second * 1_000);
+    return absent.recurring(nowS * 1_000).length > 0;
+  };
+  t.ok(isRecurring([0, 30, 35], 60));
+  t.ok(isRecurring([0, 30, 35, 65], 80), 'it has only just returned');
+  t.notOk(isRecurring([0, 30, 35, 65], 81), 'it has stayed');
+  t.notOk(isRecurring([0, 70], 71), 'one long absence');
+  t.notOk(isRecurring([0, 30, 46], 70), 'two separate absences');
+  t.notOk(isRecurring([0, 30, 35, 50], 62), 'too short');
+});

@@ -43,7 +43,7 @@ t.test('whose rejections they are', async (t) => {
   const isMember = (known: Partial<AddressKnowledge>, change: Partial<RejectionSeries> = {}) =>
     blockedPeerOf(
       { ...series, ...change },
-      { row: undefined, isAllowed: true, isListStale: false, seemsForeign: false, ...known },
+      { row: undefined, isAllowed: true, isListStale: false, seemsForeign: false, isAppAlone: false, ...known },
     )?.isMember;
   const listed = row({ listed: true, state: undefined });
   t.equal(isMember({ row: listed }), true, 'a listed address');
@@ -53,6 +53,14 @@ t.test('whose rejections they are', async (t) => {
   t.equal(isMember({ seemsForeign: true }), undefined, 'another ring inside the CIDR');
   t.equal(isMember({ isAllowed: false }), undefined, 'an address outside the allowlist');
   t.equal(isMember({ isAllowed: false, isListStale: true }), false, 'an outdated allowlist may lack a new member');
+  const alone = { isAllowed: false, seemsForeign: true, isAppAlone: true };
+  t.equal(isMember(alone, { isDestination: true }), false, 'the app has no one else, so it may be in the wrong ring');
+  t.equal(isMember(alone), undefined, 'a foreign member contacts a single-member ring');
+  t.equal(
+    isMember({ ...alone, row: row({ listed: false, state: 'dead', isFormer: true }) }, { isDestination: true }),
+    undefined,
+    'a former member',
+  );
   const fence = { outcome: 'fence', stage: 'enforce', starting: false, atMs: series.lastMs } as const;
   t.equal(isMember({ row: row({ listed: false, fence }), isAllowed: false }), true, 'it has a fence of this ring');
   const alive = row({ listed: true, state: 'alive', changedMs: 0 });

@@ -47,6 +47,7 @@ t.test('a ring is healthy only if every signal is good', async (t) => {
     ],
     [{ symptoms: { retriedPings: [PEER] } }, 'signal_unknown', 'exchanges unknown'],
     [{ symptoms: { retriedPings: [{ ...PEER, sinceMs: NOW_MS - 62_000 }] } }, 'health_unknown', 'exchanges unknown'],
+    [{ symptoms: { recurringAbsences: [PEER] } }, 'members_suspected', 'stability bad'],
     [blocked(true), 'member_blocked', 'harm bad'],
     [blocked(false), 'joiner_blocked', 'harm unknown'],
     [{ path: { whyTaken: () => 'a mesh intercepts the port' } }, 'gossip_unfenced', 'coverage bad'],
@@ -97,6 +98,15 @@ t.test('a signal that a finding explains stays bad, and gets no finding of its o
   t.strictSame(notGood(ring), ['exchanges bad', 'harm bad']);
   t.strictSame(ring.signals?.[1]?.findings, ['cut_off']);
   t.notOk(ring.findings?.some(({ code }) => code === 'exchanges_failing' || code === 'member_blocked'));
+});
+
+t.test("an unfenced port is a bypass only if it is the ring's own", async (t) => {
+  const withUnfenced = async (port: number) => {
+    const unfenced = { ring: RING, pod: 'prod/a', port, isWan: false, advice: '' };
+    const gateway = gatewayState({ unfencedPorts: () => [unfenced] });
+    return notGood((await overviewAt({ ...processOf(fenceWith({})), gateway })).rings[0] ?? {});
+  };
+  t.strictSame([await withUnfenced(7946), await withUnfenced(9094)], [['coverage bad'], []]);
 });
 
 t.test('a signal that is not measured changes no verdict', async (t) => {

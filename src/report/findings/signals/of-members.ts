@@ -84,9 +84,11 @@ export function measureStability(reading: RingReading): Measurement {
   const whyUnread = whyGossipUnread(reading);
   if (whyUnread !== undefined) return { state: 'not_measured', text: whyUnread };
   const foreign = possiblyForeignNames(reading);
-  const suspected = activeFences(reading)
+  const flapping = activeFences(reading)
     .flatMap(({ healthProblems }) => healthProblems.flapping)
-    .filter(({ name, lastMs }) => !foreign.has(name) && reading.nowMs - lastMs <= SUSPECTED_WITHIN_MS);
+    .filter(({ lastMs }) => reading.nowMs - lastMs <= SUSPECTED_WITHIN_MS);
+  const recurring = seenBy(reading, ({ recurringAbsences }) => recurringAbsences);
+  const suspected = [...flapping, ...recurring].filter(({ name = '' }) => !foreign.has(name));
   if (suspected.length === 0) return GOOD;
   const described = describePeers(reading, suspected);
   return { state: 'bad', text: `Other members keep marking ${nameList(described.peers)} as suspect.`, ...described };

@@ -1,4 +1,5 @@
 /** Measures the signals about Ringfence's own setup: `coverage` and `freshness`. */
+import { isPresent } from '../../../control/ring/members.ts';
 import { escapeText } from '../../../core/protocol/codec/text.ts';
 import type { RingReading } from '../reading.ts';
 import { nameList, sentences } from '../words.ts';
@@ -19,9 +20,21 @@ export function measureCoverage(reading: RingReading): Measurement {
     const fence = directEvidence?.fence;
     return fence?.outcome === 'fence' && fence.isBypassed ? { name, address, sinceMs: reading.nowMs } : [];
   });
-  if (bypassed.length === 0) return measureUnconfirmedPort(reading);
+  if (bypassed.length === 0) return measureUnfencedRingPort(reading) ?? measureUnconfirmedPort(reading);
   const { peers } = describePeers(reading, bypassed);
   return { state: 'bad', text: `The outbound gossip of ${nameList(peers)} bypasses its fence.`, peers };
+}
+
+/** An unfenced port may carry another ring's gossip, as configured. It counts only if this ring's members use it. */
+function measureUnfencedRingPort({ members, unfencedPorts }: RingReading): Measurement | undefined {
+  const unfenced = unfencedPorts().filter(({ port }) =>
+    members.some((one) => isPresent(one) && one.member.port === port),
+  );
+  const [first] = unfenced;
+  if (first === undefined) return undefined;
+  const peers = unfenced.map(({ pod }) => pod).sort();
+  const text = `The ring gossips on port ${first.port}, which has no fence in ${nameList(peers)}. Check the annotation ringfence.dev/port.`;
+  return { state: 'bad', text, peers };
 }
 
 /** A fence on the wrong port sees the same as the fence of an idle pod: nothing. */

@@ -7,7 +7,8 @@ import { unreachableMembers } from '../of-reachability.ts';
 import type { RingReading } from '../reading.ts';
 import { nameList } from '../words.ts';
 import { activeFences, describePeers, GOOD, possiblyForeignNames, seenBy, whyGossipUnread } from './observations.ts';
-import type { Measurement } from './signal.ts';
+import { measureMembers, measureStability } from './of-members.ts';
+import { isInDoubt, type Measurement } from './signal.ts';
 
 /** Each text follows "The last attempt". */
 const RESULT_TEXTS: Readonly<Record<FailedJoin['result'], string>> = {
@@ -93,11 +94,12 @@ function measureRejectedJoins(reading: RingReading): Measurement | undefined {
 
 /** A fence also blocks gossip if it rewrites it to a form that the app drops. The fence cannot see those drops. */
 function measureRewrites(reading: RingReading): Measurement {
-  for (const { config, hasUnverifiedLabelMode, symptoms } of activeFences(reading)) {
-    const failures = [...symptoms.failedJoins, ...symptoms.failingPeers, ...symptoms.retriedPings];
-    if (!hasUnverifiedLabelMode || failures.length === 0) continue;
-    const text = `The fence ${config.name} rewrites the cluster label as app.takes tells it to, and its app's gossip keeps failing. If that setting is wrong, the app drops all gossip.`;
-    return { state: 'unknown', text, sinceMs: describePeers(reading, failures).sinceMs };
-  }
-  return GOOD;
+  const fences = activeFences(reading).flatMap(({ config, hasUnverifiedLabelMode }) =>
+    hasUnverifiedLabelMode ? config.name : [],
+  );
+  if (fences.length === 0) return GOOD;
+  const doubt = [measureMembers(reading), measureExchanges(reading), measureStability(reading)].find(isInDoubt);
+  if (doubt === undefined) return GOOD;
+  const text = `The fence ${nameList(fences)} rewrites the cluster label because of app.takes, which it cannot verify. If that setting is wrong, the app drops its peers' gossip.`;
+  return { state: 'unknown', text, sinceMs: doubt.sinceMs ?? reading.nowMs };
 }
