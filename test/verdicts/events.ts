@@ -9,6 +9,9 @@ import { RING_SIZE, type Ring } from './ring.ts';
 /** An event happens to the last member, or to a new one. If it has one peer, that is the first member. */
 const [PEER, TARGET, NEWCOMER] = [1, RING_SIZE, RING_SIZE + 1];
 
+/** As with minReadySeconds. A dskit member that is stopped right after it has started cannot announce its leave. */
+const READY_AFTER_MS = 5_000;
+
 export const RUN_EVENT: Readonly<Record<EventKind, (ring: Ring, words: readonly string[]) => Promise<void>>> = {
   async network(ring, words) {
     const [, , direction, whom] = words;
@@ -42,6 +45,7 @@ export const RUN_EVENT: Readonly<Record<EventKind, (ring: Ring, words: readonly 
     for (let number = 1; number <= RING_SIZE; number++) {
       await addMember(ring, RING_SIZE + number);
       if (!(await ring.converges())) return;
+      await sleep(READY_AFTER_MS);
       await ring.remove(number);
     }
   },
