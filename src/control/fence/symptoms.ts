@@ -68,6 +68,7 @@ export class SymptomWatch {
     return {
       absent: this.#absent.all(),
       recurringAbsences: this.#absent.recurring(nowMs),
+      wronglySuspected: this.#wronglySuspected(nowMs),
       failingPeers: this.#exchanges.failing(nowMs),
       failedJoins: this.#failedJoins(nowMs),
       retriedPings: this.#retriedPings(nowMs),
@@ -99,6 +100,11 @@ export class SymptomWatch {
       .map((join) =>
         join.result === 'completed' ? { ...join, peerError: gossip.peerRejections.lastError(join.address) } : join,
       );
+  }
+
+  #wronglySuspected(nowMs: number): readonly AffectedPeer[] {
+    const suspicions = this.#fence.inspection.gossip?.appSuspicions.lasting(nowMs) ?? [];
+    return suspicions.map(({ name, address, atMs }) => ({ name, address, sinceMs: atMs }));
   }
 
   #retriedPings(nowMs: number): readonly AffectedPeer[] {

@@ -7,6 +7,8 @@ import type { FailedJoin } from './failed-joins.ts';
 export interface Symptoms {
   readonly absent: readonly AffectedPeer[];
   readonly recurringAbsences: readonly AffectedPeer[];
+  /** The running members that the app keeps suspecting. */
+  readonly wronglySuspected: readonly AffectedPeer[];
   readonly failingPeers: readonly FailingPeer[];
   readonly failedJoins: readonly FailedJoin[];
   /** The live members to which the app keeps retrying its pings over TCP. */

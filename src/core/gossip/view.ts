@@ -11,6 +11,7 @@ import { type AddressRules, trackAddressRules } from './address-rules.ts';
 import { AdvertisedPort } from './advertised-port.ts';
 import { type AppLabel, appLabelAfter } from './app-label.ts';
 import type { AppStateSize } from './app-state-size.ts';
+import { AppSuspicions } from './app-suspicions.ts';
 import { BoundedTable } from './bounded.ts';
 import { formerAmong } from './former-members.ts';
 import {
@@ -213,6 +214,7 @@ export class GossipView {
   readonly peerRejections = new PeerRejections();
   readonly wrongAddresses: WrongAddresses;
   readonly suspicions: Suspicions;
+  readonly appSuspicions: AppSuspicions;
   /**
    * The last time that a peer sent us gossip of our own ring, or 0 if never. Gossip counts even if the fence could not
    * read it. Pings from fences do not count.
@@ -289,6 +291,7 @@ export class GossipView {
     this.pingRetries = new PingRetries(limits.members);
     this.wrongAddresses = new WrongAddresses(members, isLocal, limits.members);
     this.suspicions = new Suspicions(members, limits.members);
+    this.appSuspicions = new AppSuspicions(members);
     this.#addressRules = trackAddressRules(members, foreign, merge, () => this.#identity);
     const { quarantineScope = () => ({ byGossip: true, pods: NO_OTHER_PODS }) } = options;
     const scope = (nowMs: number): QuarantineScope => {
@@ -349,6 +352,8 @@ export class GossipView {
       const { Node: name, Incarnation: incarnation, From: accuser } = message;
       this.suspicions.record({ name, incarnation, accuser, atMs: source.atMs });
     }
+    if (message.type === 'suspect' && byApp && message.From === this.app())
+      this.appSuspicions.record(message.Node, message.Incarnation, source.atMs);
     if (message.type === 'alive') this.#members.alive(said, message);
     else if (message.type === 'suspect') this.#members.suspect(said, message);
     else if (message.type === 'dead') this.#members.dead(said, message);

@@ -48,6 +48,7 @@ t.test('a ring is healthy only if every signal is good', async (t) => {
     [{ symptoms: { retriedPings: [PEER] } }, 'signal_unknown', 'exchanges unknown'],
     [{ symptoms: { retriedPings: [{ ...PEER, sinceMs: NOW_MS - 62_000 }] } }, 'health_unknown', 'exchanges unknown'],
     [{ symptoms: { recurringAbsences: [PEER] } }, 'members_suspected', 'stability bad'],
+    [{ symptoms: { wronglySuspected: [PEER] } }, 'signal_unknown', 'stability unknown'],
     [blocked(true), 'member_blocked', 'harm bad'],
     [blocked(false), 'joiner_blocked', 'harm unknown'],
     [{ path: { whyTaken: () => 'a mesh intercepts the port' } }, 'gossip_unfenced', 'coverage bad'],

@@ -89,7 +89,19 @@ export function measureStability(reading: RingReading): Measurement {
     .filter(({ lastMs }) => reading.nowMs - lastMs <= SUSPECTED_WITHIN_MS);
   const recurring = seenBy(reading, ({ recurringAbsences }) => recurringAbsences);
   const suspected = [...flapping, ...recurring].filter(({ name = '' }) => !foreign.has(name));
-  if (suspected.length === 0) return GOOD;
+  if (suspected.length === 0) return measureAppSuspicions(reading, foreign);
   const described = describePeers(reading, suspected);
   return { state: 'bad', text: `Other members keep marking ${nameList(described.peers)} as suspect.`, ...described };
+}
+
+/** Members that are restarted one by one without leaving look the same, so this leaves the signal unknown. */
+function measureAppSuspicions(reading: RingReading, foreign: ReadonlySet<string>): Measurement {
+  const accused = seenBy(reading, ({ wronglySuspected }) => wronglySuspected).filter(
+    ({ name = '' }) => !foreign.has(name),
+  );
+  if (accused.length === 0) return GOOD;
+  const described = describePeers(reading, accused);
+  const apps = nameList(accused.map(({ app }) => app).sort());
+  const text = `${apps} repeatedly suspected members that are running: ${nameList(described.peers)}. Check that it receives gossip, and that it has enough CPU.`;
+  return { state: 'unknown', text, ...described };
 }
