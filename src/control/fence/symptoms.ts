@@ -58,7 +58,7 @@ export class SymptomWatch {
   scan(): void {
     const situation = this.#adoption.evidence.situation();
     const isAppUp = this.#fence.path.appUp() !== false;
-    this.#absent.update(isAppUp && knowsMembers(situation) ? this.#expectedButMissing() : [], situation.nowMs);
+    this.#absent.update(isAppUp && knowsMembers(situation) ? this.#absentMembers() : [], situation.nowMs);
     this.#isAlone = !situation.evidence.some(isAliveOrSuspect);
     if (!this.#isAlone || !isAppUp) this.#joins.clear();
   }
@@ -74,6 +74,12 @@ export class SymptomWatch {
       retriedPings: this.#retriedPings(nowMs),
       blocked: this.#blockedPeers(nowMs),
     };
+  }
+
+  /** Without a list of members, only gossip shows who is missing. */
+  #absentMembers(): ReturnType<typeof missingAmong> {
+    if (this.#fence.config.sources.length > 0) return this.#expectedButMissing();
+    return this.#adoption.evidence.evidence().filter((row) => row.state === 'dead' && !isAtForeignAddress(row));
   }
 
   #expectedButMissing(): ReturnType<typeof missingAmong> {

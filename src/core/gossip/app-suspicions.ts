@@ -10,6 +10,12 @@ import { isAliveOrSuspect, type Members } from './members.ts';
  */
 export const APP_SUSPICIONS = { count: 3, spanMs: 45_000, pauseMs: 60_000 } as const;
 
+/**
+ * Gossip retransmits a suspicion for less than this. The app also repeats it with each ping to the suspect, so a later
+ * copy shows that the app has not received the refutation, and counts again.
+ */
+const RETRANSMITTED_FOR_MS = 10_000;
+
 /** The oldest suspicions are dropped beyond this. */
 const SUSPICIONS_MAX = 32;
 
@@ -28,10 +34,10 @@ export class AppSuspicions {
     this.#members = members;
   }
 
-  /** Records a suspect message in which the app is the accuser. Gossip repeats each one several times. */
+  /** Records a suspect message in which the app is the accuser. */
   record(name: string, incarnation: number, atMs: number): void {
     const address = this.#members.get(name)?.address;
-    const isRepeated = this.#series.some((one) => one.name === name && one.incarnation === incarnation);
+    const isRepeated = this.#series.some((one) => one.name === name && atMs - one.atMs < RETRANSMITTED_FOR_MS);
     if (address === undefined || isRepeated) return;
     this.#series = [...this.#ongoing(atMs), { name, address, incarnation, atMs }].slice(-SUSPICIONS_MAX);
   }

@@ -1,5 +1,7 @@
 /** The findings about unfenced gossip ports in a ring's pods. */
+
 import { groups } from '../../base/process/group-by.ts';
+import type { UnfencedPort } from '../../control/telemetry/gateway-state.ts';
 import { type Finding, found } from './finding.ts';
 import type { RingReading } from './reading.ts';
 import { nameList } from './words.ts';
@@ -7,8 +9,8 @@ import { nameList } from './words.ts';
 /** The most ports that are reported for one ring. */
 const PORTS_MAX = 5;
 
-export function unfencedPortFindings(reading: RingReading): Finding[] {
-  return groups(reading.unfencedPorts(), ({ port, advice }) => `${port} ${advice}`)
+export function unfencedPortFindings(ports: readonly UnfencedPort[]): Finding[] {
+  return groups(ports, ({ port, advice }) => `${port} ${advice}`)
     .slice(0, PORTS_MAX)
     .map((same) => {
       const [{ port, isWan, advice }] = same;

@@ -44,7 +44,7 @@ export function ringHealth(ring: Pick<Ring, 'fences'>, report: RingReport, sourc
     ...gossipFindings(reading),
     ...partitionFindings(reading),
     ...refusedReleases(reading),
-    ...unfencedPortFindings(reading),
+    ...unfencedPortFindings(reading.unfencedPorts()),
     ...fencesFindings(ring.fences, report.marks, sources),
   ]);
   return assessHealth(reading, withoutHidden(detected));

@@ -2,11 +2,16 @@ import t from 'tap';
 import { createGossipView } from '../../../src/core/gossip/view.ts';
 import { alive, appFrame, frame, ping, START_MS, suspect } from './frames.ts';
 
-/** At each of `seconds`, `accuser` suspects another member. */
-function isLasting(seconds: readonly number[], nowS: number, { accuser = 'app', isRefuted = true } = {}): boolean {
+function newView() {
   const identity = { cidrs: [], names: [] };
   const gossip = createGossipView({ startedMs: START_MS, identity, graceMs: 0, proven: () => false });
   gossip.message(appFrame(), ping('member-0', 'app'));
+  return gossip;
+}
+
+/** At each of `seconds`, `accuser` suspects another member. */
+function isLasting(seconds: readonly number[], nowS: number, { accuser = 'app', isRefuted = true } = {}): boolean {
+  const gossip = newView();
   for (const [i, second] of seconds.entries()) {
     const [name, address, atMs] = [`member-${i}`, `10.0.0.${i + 1}`, START_MS + second * 1_000];
     gossip.message(frame({ atMs }), alive(name, address));
@@ -24,4 +29,12 @@ t.test("the app's refuted suspicions count once they have lasted, until they pau
   t.notOk(isLasting([0, 2, 4], 45), 'one slow moment');
   t.notOk(isLasting([0, 20, 45], 45, { isRefuted: false }), 'the members are down');
   t.notOk(isLasting([0, 20, 45], 45, { accuser: 'other' }), 'the app only passes them on');
+});
+
+t.test('a refuted suspicion that the app keeps repeating counts too', async (t) => {
+  const gossip = newView();
+  gossip.message(frame(), alive('member-0', '10.0.0.1', { Incarnation: 2 }));
+  for (const ms of [0, 20_000, 45_000])
+    gossip.message(appFrame({ atMs: START_MS + ms }), suspect('member-0', 1, 'app'));
+  t.equal(gossip.appSuspicions.lasting(START_MS + 45_000).length, 3);
 });

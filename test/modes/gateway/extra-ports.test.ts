@@ -31,7 +31,7 @@ async function start(t: Test, objects: readonly object[], ports: readonly number
   return {
     ...played,
     change,
-    findings: (ring = RING) => unfencedPortFindings(ring, view),
+    findings: (ring = RING) => unfencedPortFindings(view.unfencedPorts().filter((one) => one.ring === ring)),
     configs: () => [...played.fences].map(({ config }) => config).sort((a, b) => (a.name < b.name ? -1 : 1)),
   };
 }

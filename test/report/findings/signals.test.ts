@@ -62,9 +62,9 @@ t.test('a ring is healthy only if every signal is good', async (t) => {
 });
 
 t.test('without a list of members, one that fails without leaving is unknown for a while', async (t) => {
-  const after = async (accuser: string, ms: number) => {
+  const after = async (accuser: string, ms: number, joinsAfterMs = 60_000) => {
     const fence = fedFence({ stage: 'enforce', app: 0 });
-    fence.pass(60_000);
+    fence.pass(joinsAfterMs);
     fence.hear(alive('prod-7', '10.0.0.7'));
     const peer = { address: '10.0.0.7', port: 7946 };
     fence.inspection.gossip?.frame(frame({ atMs: fence.context.now(), peer }), undefined);
@@ -73,6 +73,7 @@ t.test('without a list of members, one that fails without leaving is unknown for
     return notGood(await ringAt(fence));
   };
   t.strictSame(await after('prod-1', 90_000), ['members unknown']);
+  t.strictSame(await after('prod-1', 90_000, 1_000), ['members unknown'], 'older members do not replace it');
   t.strictSame(await after('prod-1', FAILURE_UNEXPLAINED_MS), []);
   t.strictSame(await after('prod-7', 90_000), [], 'it has left');
 });

@@ -49,13 +49,17 @@ function measureUnlistedFailures(reading: RingReading): Measurement {
   const foreign = possiblyForeignNames(reading);
   const present = reading.members.filter(isPresent).map(({ member }) => member);
   const taken = new Set(present.map(({ address }) => address));
-  const failed = reading.members.flatMap(({ member }) => {
-    const { name, address, state, stateSinceMs: sinceMs } = member;
+  const failed = reading.members.flatMap(({ member, directEvidence }) => {
+    const { name, address, state, firstSeenMs, stateSinceMs: sinceMs } = member;
     if (state !== 'dead' || reading.nowMs - sinceMs >= FAILURE_UNEXPLAINED_MS) return [];
-    const isOurs = member.lastHeardMs !== undefined && !foreign.has(name) && reading.lowest.admission.admits(address);
-    return isOurs && !taken.has(address) ? { name, address, sinceMs } : [];
+    // A member that has sent our cluster label was ours, even if its address sends another label now.
+    const wasForeign = foreign.has(name) && !directEvidence?.ownMs;
+    const isOurs = member.lastHeardMs !== undefined && !wasForeign && reading.lowest.admission.admits(address);
+    return isOurs && !taken.has(address) ? { name, address, firstSeenMs, sinceMs } : [];
   });
-  const lostMs = Math.min(...failed.map(({ sinceMs }) => sinceMs)) - DECLARED_DEAD_WITHIN_MS;
+  const lostMs = Math.min(
+    ...failed.map(({ firstSeenMs, sinceMs }) => Math.max(firstSeenMs, sinceMs - DECLARED_DEAD_WITHIN_MS)),
+  );
   const newcomers = present.filter(({ firstSeenMs }) => firstSeenMs > lostMs);
   if (failed.length <= newcomers.length) return GOOD;
   const described = describePeers(reading, failed);
