@@ -105,7 +105,7 @@ export interface CutOffOptions {
   /**
    * Refreshes the fence's view of the ring. It is called when probes first show that a fence is cutting a member off.
    * It is called again once they have shown for long enough that the member belongs to our ring
-   * (`CutOff.hasLastingProof`).
+   * (`CutOff.hasLastingProof`), and before it clears the cut-off of a member that has seemed alive throughout.
    */
   refresh(): void;
 }
@@ -127,6 +127,8 @@ interface TrackedAddress {
    * ping.
    */
   wasCleared?: boolean;
+  /** Whether the fence listed an alive member at the address when it last probed it. */
+  hadAliveMember?: boolean;
   cutOff?: CutOff | undefined;
 }
 
@@ -230,11 +232,17 @@ export class CutOffWatch {
     if (answers?.unfencedTable !== undefined && answers.unfencedTable !== lastRead)
       noteTable(tracked, answers.unfencedTable, startMs);
     const found = answers && diagnose(suspicion(), answers, startMs);
+    const hasReturned = known.hasAliveMember && !tracked.hadAliveMember;
+    tracked.hadAliveMember = known.hasAliveMember;
     if (found !== undefined) this.#recordDiagnosis(tracked, found, known.address, startMs);
-    else if (tracked.wasCleared || known.hasAliveMember || tracked.cutOff === undefined) {
+    else if (tracked.wasCleared || hasReturned || tracked.cutOff === undefined) {
       tracked.cutOff = undefined;
       tracked.diagnosedSinceMs = undefined;
       tracked.proof = undefined;
+    } else if (known.hasAliveMember) {
+      // If the app has restarted and gossips with nobody, the fence still lists the members of the previous process.
+      // Clearing the cut-off would then prevent the join retry, so read the app's table first.
+      this.#options.refresh();
     }
     tracked.wasCleared = found === undefined;
     const longestMs = known.isAdmitted ? CUT_OFF_MS.listedPause : CUT_OFF_MS.unlistedPause;

@@ -107,10 +107,10 @@ t.test('who is to blame', async (t) => {
 
 function watched(answers: ExaminationResult, failing = [ADDRESS]) {
   const clock = createFakeClock();
-  const world = { answers, failing, known: POD, rejections: [] as RejectionRow[], asked: 0 };
+  const world = { answers, failing, known: POD, rejections: [] as RejectionRow[], asked: 0, refresh() {} };
   const watch = new CutOffWatch({
     clock,
-    refresh() {},
+    refresh: () => world.refresh(),
     snapshot: () => ({ ...world, factsAbout: (address, refusal) => ({ ...world.known, address, refusal }) }),
     async examine({ address }) {
       world.asked++;
@@ -130,6 +130,17 @@ function watched(answers: ExaminationResult, failing = [ADDRESS]) {
   };
   return { world, after, reject };
 }
+
+t.test("a cut-off is not cleared because of a member that only the app's previous process knew", async (t) => {
+  const { world, after } = watched(bare('ingester-8'));
+  world.known = { ...POD, hasAliveMember: true };
+  t.equal(await after(36), 'unfenced');
+  world.answers = { ...world.answers, reply: 'answers' };
+  world.refresh = () => {
+    world.known = POD;
+  };
+  t.equal(await after(60), 'join_lost proven');
+});
 
 t.test('from the first trouble to the join', async (t) => {
   const { world, after } = watched(bare('ingester-8'));
