@@ -2,6 +2,7 @@
 import { cpSync } from 'node:fs';
 import { availableParallelism, loadavg } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { Test } from 'tap';
 import { say } from '../days/progress.ts';
 import { eventually } from '../interop/alertmanagers.ts';
@@ -16,6 +17,8 @@ import { evidenceOf, play } from './play.ts';
 /** On a busier machine the fences are starved of CPU, and rightly report that. */
 const LOAD_MAX = 2 * availableParallelism();
 const LOAD_WAIT_MAX_MS = 900_000;
+/** Cases that start together also end together, and their status commands then overload the machine. */
+const START_GAP_MS = 20_000;
 
 export interface BatchOptions {
   /** How many cases run at a time. */
@@ -51,6 +54,7 @@ export async function runBatch(t: Test, cases: readonly Case[], options: BatchOp
       });
       running.add(done);
     });
+    if (waitsForLowLoad) await sleep(START_GAP_MS);
   }
   await Promise.all(running);
 }
