@@ -143,10 +143,12 @@ class RoundPlayer {
     const followed = new Set<string>();
     let steady = { state: '', sinceMs: world.nowMs };
     let faults: readonly string[] = [];
+    let knownDeaths = ring.look().fenced.givenUp.length;
     while (world.nowMs < untilMs + (faults.length === 0 ? STEADY_BROKEN_MS : 0)) {
       await world.sleep(POLL_MS);
       if (ring.model.allowedStages(true).lowest === 'observe') this.#state.opened.add(ring);
-      const sight = ring.look();
+      const sight = withRecentDeaths(ring.look(), knownDeaths);
+      knownDeaths = sight.fenced.givenUp.length;
       const falseAlarms = falseAlarmsIn(sight);
       if (falseAlarms.length > 0) return falseAlarms;
       // The round's end starts the missing gateway, and the ring must be whole after that.
@@ -221,6 +223,20 @@ function asDayOperation(operation: SceneOperation): Operation | [] {
 function hasMergedPartlyFiltered(ring: SimulatedRing): boolean {
   const stages = new Set(ring.fences().map(({ stage }) => stage));
   return ring.hasMetForeignMember && stages.has('observe') && stages.size > 1;
+}
+
+/**
+ * A member that is cut off in one direction can be declared dead and return between two polls. So if the ring reports a cut-off, the members that were declared
+ * dead since the last poll count as missing. `knownDeaths` is the number of deaths at that poll.
+ */
+function withRecentDeaths(sight: Sight, knownDeaths: number): Sight {
+  if (sight.status?.verdict !== 'CutOff') return sight;
+  const dead = sight.fenced.givenUp.slice(knownDeaths);
+  const tables = sight.fenced.tables.map((table) => ({
+    ...table,
+    alive: table.alive.filter((name) => name === table.name || !dead.includes(name)),
+  }));
+  return { ...sight, fenced: { ...sight.fenced, tables } };
 }
 
 function named(ring: SimulatedRing, faults: readonly string[]): readonly string[] {
