@@ -87,6 +87,10 @@ const SCENES: Readonly<Record<string, string>> = {
   "at observe, a foreign member with the ring's label that the apps refuse is not taken for a merge": `
     stage agents observe spec then wait 60;
     force-delete agents 2 early same-label then wait 60 then wait 15`,
+  "a single member's old attempt to join an idle pod is not reported when that pod is replaced": `
+    scale traces 1;
+    kill traces 0 process then wait 600;
+    roll traces`,
   'a slow moment raises no finding': `
     stall logs 1 app, stall agents 0 network`,
 };

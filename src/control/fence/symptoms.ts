@@ -9,7 +9,7 @@ import { AbsentMembers, isExpectedToGossip } from '../health/absent-members.ts';
 import type { AffectedPeer } from '../health/affected-peer.ts';
 import { BLOCKED_MS, type BlockedPeer, BlockedPeers, blockedPeerOf } from '../health/blocked-peers.ts';
 import { FailedExchanges } from '../health/failed-exchanges.ts';
-import { type FailedJoin, FailedJoins } from '../health/failed-joins.ts';
+import { type FailedJoin, FailedJoins, JOIN_WITHIN_MS } from '../health/failed-joins.ts';
 import type { Symptoms } from '../health/symptoms.ts';
 import { missingAmong } from '../identity/missing-members.ts';
 import type { FenceAdoption } from './adoption.ts';
@@ -24,6 +24,8 @@ export class SymptomWatch {
   readonly #blocked = new BlockedPeers();
   /** Whether the app knew no other alive member at the last scan. */
   #isAlone = true;
+  /** Since when the app has been alone although it may have a peer to join, as of the last scan. */
+  #lacksPeerSinceMs: number | undefined;
 
   constructor(fence: FenceParts, adoption: FenceAdoption) {
     this.#fence = fence;
@@ -61,6 +63,8 @@ export class SymptomWatch {
     this.#absent.update(isAppUp && knowsMembers(situation) ? this.#absentMembers() : [], situation.nowMs);
     this.#isAlone = !situation.evidence.some(isAliveOrSuspect);
     if (!this.#isAlone || !isAppUp) this.#joins.clear();
+    if (this.#isAlone && this.#mayHavePeer()) this.#lacksPeerSinceMs ??= situation.nowMs;
+    else this.#lacksPeerSinceMs = undefined;
   }
 
   read(): Symptoms {
@@ -89,15 +93,20 @@ export class SymptomWatch {
     );
   }
 
+  #mayHavePeer(): boolean {
+    const hasMemberList = this.#fence.config.sources.length > 0 && this.#adoption.admission.answered();
+    return !hasMemberList || this.#expectedButMissing().length > 0;
+  }
+
   #failedJoins(nowMs: number): readonly FailedJoin[] {
     const joins = this.#joins.lasting(nowMs);
     const { gossip } = this.#fence.inspection;
     if (joins.length === 0 || gossip === undefined) return [];
-    const { evidence, admission, own } = this.#adoption;
+    const { evidence, own } = this.#adoption;
     if (whyUnreadable(evidence.situation()) !== undefined) return [];
-    // The only member of a ring may dial its predecessor's address.
-    const hasMemberList = this.#fence.config.sources.length > 0;
-    if (hasMemberList && admission.answered() && this.#expectedButMissing().length === 0) return [];
+    // The only member of a ring may dial its predecessor's address or an idle pod. Those failures stay on record, so a
+    // pod that is listed later needs its own time to join.
+    if (!this.#mayHavePeer() || nowMs - (this.#lacksPeerSinceMs ?? nowMs) < JOIN_WITHIN_MS) return [];
     const departed = new Set(gossip.members(nowMs).flatMap(({ state, address }) => (state === 'left' ? address : [])));
     const unanswered = new Set(gossip.openJoins.all(nowMs).map(({ address }) => address));
     return joins
