@@ -39,6 +39,9 @@ const SCENES: Readonly<Record<string, string>> = {
     command traces observe fleet 1 forced then wait 15 then annotate-pod traces accept then wait 60;
     annotate-pod traces none then wait 60 then expect traces accept;
     command traces label fleet 1 checked then expect traces enforce`,
+  'a step down at one gateway outlives a fleet command that raises only another fence to that stage': `
+    command agents label gateway 1 forced then command agents accept gateway 2 forced then wait 60;
+    command agents label fleet 1 checked then wait 60 then wait 60 then expect agents label`,
   'a ring returns to the stage of a step down after a lower spec': `
     command logs accept fleet 1 forced then stage logs observe spec then expect logs observe;
     stage logs auto spec then expect logs accept`,

@@ -36,10 +36,11 @@ export async function runStageCommand(round: RoundState, ring: SimulatedRing, co
   const [direction] = directions;
   // A forced step down reaches the gateways that missed it later.
   const reachesAll = fleet && (isOk || (force && direction === 'down'));
-  // A forced command renews the step down of a fence that is at its stage already.
-  const mayRenew = force && direction === 'up' && output.includes('already at');
+  // A fence that is at the stage already keeps a step down of its own. A forced command also renews that of the ring.
+  const mayStayLowered =
+    (force || ring.model.mayHavePartialStepDown) && direction === 'up' && output.includes('already at');
   if (fleet && (!isOk || output.includes('already at'))) round.missedCommands.add(ring);
-  if (direction !== undefined && directions.size === 1 && !mayRenew && reachesAll && !running.overlaps) {
+  if (direction !== undefined && directions.size === 1 && !mayStayLowered && reachesAll && !running.overlaps) {
     ring.model.recordFleetStep({ direction, stage });
   } else {
     const isUnclear = NO_RESPONSE_IN_OUTPUT.test(output) || output.includes('already at');

@@ -35,6 +35,7 @@ export class StageModel {
   /** The candidates since the ring last settled, including those that a later command has replaced. */
   #unsettled: (ManualStep | undefined)[] = [undefined];
   #isConfigurationSpreading = false;
+  #mayHavePartialStepDown = false;
 
   constructor(values: ConfiguredStage | undefined, defaultStage: ConfiguredStage) {
     if (values !== undefined) this.#configured.set('values', values);
@@ -43,6 +44,11 @@ export class StageModel {
 
   get podAnnotation(): Stage | undefined {
     return this.#podAnnotation;
+  }
+
+  /** Whether some fences may have a step down of their own, which lasts until a command raises those very fences. */
+  get mayHavePartialStepDown(): boolean {
+    return this.#mayHavePartialStepDown;
   }
 
   annotatePod(stage: Stage | undefined): void {
@@ -74,12 +80,14 @@ export class StageModel {
   recordFleetStep(step: ManualStep): void {
     this.#unsettled.push(...this.#candidates);
     this.#candidates = this.#outcomesOf(step);
+    this.#mayHavePartialStepDown = false;
     this.#isAnnotationOverridden ||= step.direction === 'up';
   }
 
   /** A command may have moved some fences. The others stay within one stage of them, so any stage between this step and the earlier ones is allowed. */
   recordPossibleStep(step: ManualStep): void {
     this.#candidates.push(...this.#outcomesOf(step));
+    this.#mayHavePartialStepDown ||= step.direction === 'down';
     this.#isAnnotationOverridden ||= step.direction === 'up';
   }
 
