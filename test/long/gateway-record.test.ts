@@ -31,7 +31,7 @@ const EXACT_PATH =
 const EXACT_METRIC = /^ringfence_(stage|members|members_belonging|merge_alarms?|gateway_pods|ready_to_advance)\b/;
 
 /** Lists of recent traffic, which serf sends at random. Only their keys are recorded. */
-const RANDOM_LIST = /(rejections|peers)(\.rows)?$/;
+const RANDOM_LIST = /(rejections|(?<!signals\[\w+\]\.)peers)(\.rows)?$/;
 /** Sentences that name whichever member or fence came first. */
 const RANDOM_NAMES = /(notes\[\]|findings\[\]\.(text|subject)|facts\[Fences\]\.value)$/;
 
