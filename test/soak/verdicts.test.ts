@@ -8,7 +8,7 @@ import { say } from '../days/progress.ts';
 import { requireApps, runBatch } from '../verdicts/batch.ts';
 import { drawCases, readCases } from '../verdicts/draw.ts';
 
-const { CASES, COMMIT, SEED = randomBytes(3).toString('hex'), COUNT = '60', JOBS = '5' } = process.env;
+const { CASES, COMMIT, SEED = randomBytes(3).toString('hex'), COUNT = '60', JOBS = '8' } = process.env;
 for (const [name, value] of Object.entries({ COUNT, JOBS }))
   if (!/^[1-9]\d{0,3}$/.test(value)) throw new Error(`${name} is "${value}", and must be from 1 to 9999`);
 const cases = CASES === undefined ? drawCases(SEED, Number(COUNT)) : readCases(CASES);
