@@ -130,6 +130,8 @@ class RoundPlayer {
     if (spoilt.length > 0) {
       world.log('scene', `replacing ${spoilt.join(', ')}`);
       await this.#cluster.renew(spoilt);
+      // A new ring starts at `enforce`, and then goes down to its configured stage. That is no part of the next round.
+      await world.sleep(STEADY_MS);
     }
   }
 
