@@ -11,6 +11,7 @@ import { BoundedTable } from '../../core/gossip/bounded.ts';
 import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
 import { readRingSpec } from '../../inputs/config/ring-spec.ts';
 import type { PodLists } from '../../inputs/discovery/pod-lists.ts';
+import type { PodAddresses } from '../../inputs/kubernetes/endpoint-watch.ts';
 import { objectNameOf } from '../../inputs/kubernetes/gossip-ring.ts';
 import { fieldsOf, type Pod } from '../../inputs/kubernetes/pod.ts';
 import { appOfMember } from './app-namings.ts';
@@ -209,17 +210,21 @@ export function createGateway(options: GatewayOptions): Gateway {
     queueMicrotask(reconcile);
   };
 
-  const findMovedPods = async () => {
+  const listedPods = (): readonly PodAddresses[] => {
     const { pods = [], slices = [] } = options.cluster() ?? {};
-    const local = [...pods, ...slices.flatMap((slice) => slice.pods)].filter(({ node }) => node === options.node);
-    if (await movedPods.checkLocalPods(local, clock.now())) refresh();
+    return [...pods, ...slices.flatMap((slice) => slice.pods)];
+  };
+
+  const findMovedPods = async () => {
+    const local = listedPods().filter(({ node }) => node === options.node);
+    if (await movedPods.checkLocalPods(local)) refresh();
   };
 
   const tick = () => {
     cancel = clock.after(TICK_MS, tick);
     if (!isDeepStrictEqual(advancedRings(all()), advanced)) refresh();
     if (!options.isClusterCurrent()) void findMovedPods();
-    else if (movedPods.expire(clock.now())) refresh();
+    else if (!movedPods.isEmpty) movedPods.dropOutdated(listedPods());
     for (const [uid, reconciler] of reconcilers) {
       const one = membersByUid.get(uid);
       if (one !== undefined && reconciler.checkPorts(one)) refresh();
@@ -243,7 +248,9 @@ export function createGateway(options: GatewayOptions): Gateway {
     refresh,
     onPodFound(uid, address) {
       const pod = membersByUid.get(uid)?.apiPod;
-      if (pod !== undefined && !options.isClusterCurrent() && movedPods.record(pod, [address])) refresh();
+      if (pod === undefined) return;
+      const isListingStale = !options.isClusterCurrent() || movedPods.has(pod);
+      if (isListingStale && movedPods.record(pod, [address])) refresh();
     },
     start: tick,
     async stop() {

@@ -4,14 +4,12 @@
  * pod's own gateway finds the new address in the CNI results, and the others learn it from the pod's fence.
  */
 
+import { isIPv6 } from 'node:net';
 import { isDeepStrictEqual } from 'node:util';
 import type { EndpointSlice, PodAddresses } from '../../inputs/kubernetes/endpoint-watch.ts';
 import type { NetworkNamespaces } from './node/network-namespaces.ts';
 import type { CniResult, NodeAddresses } from './node/node-addresses.ts';
 import { qualifiedName } from './survey.ts';
-
-/** How long the moves still apply after an outage, so that the watches can deliver the new addresses. */
-export const CATCH_UP_MS = 60_000;
 
 interface Move {
   /** The addresses that the API server reported last. */
@@ -25,7 +23,6 @@ export class MovedPods {
   /** Keyed by `namespace/name`, because an EndpointSlice has no UIDs. It has at most one entry for each known pod. */
   readonly #moves = new Map<string, Move>();
   #isReading = false;
-  #lastOutageMs = 0;
 
   constructor(addresses: Pick<NodeAddresses, 'readPods'>, namespaces: Pick<NetworkNamespaces, 'find'>) {
     this.#addresses = addresses;
@@ -48,24 +45,36 @@ export class MovedPods {
     );
   }
 
+  get isEmpty(): boolean {
+    return this.#moves.size === 0;
+  }
+
+  has(pod: PodAddresses): boolean {
+    return this.#moves.has(qualifiedName(pod));
+  }
+
   /** Records where a pod was found. `pod` is what the API server reported. Returns whether the pod has moved. */
   record(pod: PodAddresses, found: readonly string[]): boolean {
     const known = this.addressesOf(pod);
     if (found.length === 0 || found.some((address) => known.includes(address))) return false;
-    this.#moves.set(qualifiedName(pod), { from: pod.addresses, to: found });
+    // The fence of a dual-stack pod confirms one address at a time.
+    const foundEarlier = known === pod.addresses ? [] : known;
+    const ofOtherFamily = foundEarlier.filter((address) => found.every((one) => isIPv6(one) !== isIPv6(address)));
+    this.#moves.set(qualifiedName(pod), { from: pod.addresses, to: [...ofOtherFamily, ...found] });
     return true;
   }
 
-  /** Call it regularly while the API server is reachable. Returns whether it has dropped the moves. */
-  expire(nowMs: number): boolean {
-    if (this.#moves.size === 0 || nowMs - this.#lastOutageMs < CATCH_UP_MS) return false;
-    this.#moves.clear();
-    return true;
+  /**
+   * Drops the moves that the API server has caught up with. That can take long after an outage, because the kubelet
+   * must report the new address first. `listed` has every entry of the pod list and of the EndpointSlices.
+   */
+  dropOutdated(listed: readonly PodAddresses[]): void {
+    const stale = new Set(listed.filter((pod) => this.addressesOf(pod) !== pod.addresses).map(qualifiedName));
+    for (const name of this.#moves.keys()) if (!stale.has(name)) this.#moves.delete(name);
   }
 
   /** Call it regularly during an outage, with the node's own pods. Resolves with whether any has moved. */
-  async checkLocalPods(pods: readonly PodAddresses[], nowMs: number): Promise<boolean> {
-    this.#lastOutageMs = nowMs;
+  async checkLocalPods(pods: readonly PodAddresses[]): Promise<boolean> {
     if (this.#isReading || pods.length === 0) return false;
     this.#isReading = true;
     const results = await this.#addresses.readPods();

@@ -53,3 +53,19 @@ t.test('a pod of another installation is never looked up by name', async (t) => 
   t.strictSame(await holderOf(undefined, { ...CONFIG, installation: undefined }), { uid: 'uid-a' });
   t.equal(await holderOf('theirs', CONFIG, true), undefined, 'it is not allowed if the ring needs a listing');
 });
+
+t.test(
+  'a gateway that does not know its installation is believed about a pod that is listed in the ring',
+  async (t) => {
+    const found: string[][] = [];
+    const options = {
+      query: async () => answer(POD),
+      onPodFound: (uid: string, address: string) => found.push([uid, address]),
+    };
+    t.equal(await claimWith({ ...options, isOwnPod: (uid: string) => uid === 'uid-b' }), undefined);
+    t.strictSame(found, []);
+    const claim = await claimWith({ ...options, isOwnPod: (uid: string) => uid === 'uid-a' });
+    t.strictSame(claim, { address: ADDRESS, holder: { uid: 'uid-a' }, asOfMs: NOW_MS });
+    t.strictSame(found, [['uid-a', ADDRESS]]);
+  },
+);

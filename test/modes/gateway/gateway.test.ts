@@ -4,7 +4,6 @@ import type { Fence } from '../../../src/control/fence/fence.ts';
 import { START_WITHIN_MS } from '../../../src/control/fence/unused-port.ts';
 import type { Pod } from '../../../src/inputs/kubernetes/pod.ts';
 import { CHECK_INTERVAL_MS } from '../../../src/modes/gateway/app-ports.ts';
-import { CATCH_UP_MS } from '../../../src/modes/gateway/moved-pods.ts';
 import { TICK_MS } from '../../../src/modes/gateway/pod-reconciler.ts';
 import { ringLabelsOf } from '../../../src/modes/gateway/ring-labels.ts';
 import { wish } from '../../control/adoption/stages.ts';
@@ -390,7 +389,7 @@ t.test(
     await after(() => {
       world.isClusterCurrent = true;
     });
-    await clock.pass(2 * TICK_MS);
+    await clock.pass(600_000);
     t.strictSame(ofGuards(), [], 'the API server is back, but has not reported the new addresses yet');
     spaces.delete('ns-b');
     spaces.set('ns-c', '10.0.0.4');
@@ -398,10 +397,28 @@ t.test(
       world.pods = [pod('a', '10.0.0.2'), pod('b', '10.0.0.4')];
     });
     t.strictSame(ofGuards(), ['leave ns-b', 'open ns-c tempo.default'], 'then it takes precedence');
-    await clock.pass(CATCH_UP_MS);
+    await clock.pass(TICK_MS);
     await after(() => {
       world.pods = [pod('a', '10.0.0.1')];
     });
     t.strictSame(gateway.members()[0]?.pod.addresses, ['10.0.0.1'], 'a pod may return to its old address later');
   },
 );
+
+t.test('without the API server, the fence of a pod on another node confirms its new addresses', async (t) => {
+  const { gateway, world, after } = setUp(t);
+  const remote = { ...pod('far', '10.0.1.1'), node: 'another', addresses: ['10.0.1.1', 'fd00::1'] };
+  const addressesAfter = async (found: string) => {
+    await after(() => gateway.onPodFound(remote.uid, found));
+    return gateway.members()[0]?.pod.addresses;
+  };
+  await after(() => {
+    world.pods = [remote];
+  });
+  t.strictSame(await addressesAfter('10.0.1.2'), ['10.0.1.1', 'fd00::1'], 'a current list takes precedence');
+  world.isClusterCurrent = false;
+  t.strictSame(await addressesAfter('10.0.1.2'), ['10.0.1.2']);
+  t.strictSame(await addressesAfter('fd00::2'), ['10.0.1.2', 'fd00::2']);
+  world.isClusterCurrent = true;
+  t.strictSame(await addressesAfter('10.0.1.1'), ['fd00::2', '10.0.1.1'], 'it moves again before it is reported');
+});
