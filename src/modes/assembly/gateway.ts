@@ -22,6 +22,7 @@ import { type ClusterWatch, createClusterWatch, createProblemLogger } from '../g
 import { createGateway } from '../gateway/gateway.ts';
 import { type GuardEnv, guardPod, removeGatewayRules } from '../gateway/guard.ts';
 import { createNodeAddresses } from '../gateway/node/node-addresses.ts';
+import type { Installation } from '../gateway/other-gateways.ts';
 import { isPlacedHere } from '../gateway/placement.ts';
 import { createPodIndex, type PodIndex } from '../gateway/pod-index.ts';
 import { queryPredecessors } from '../gateway/predecessors.ts';
@@ -29,7 +30,7 @@ import { createReadinessProbe } from '../gateway/readiness.ts';
 import { createUnselectedPodLookup } from '../gateway/unselected-pods.ts';
 import { createGatewayView } from '../gateway/view.ts';
 import { createGatewayClient } from '../leader/collect-reports.ts';
-import { Coordination, type Installation } from '../leader/coordination.ts';
+import { Coordination } from '../leader/coordination.ts';
 import type { FollowerOptions } from '../leader/follower.ts';
 import { createPodAddressCheck } from '../leader/pod-address-check.ts';
 import { logSink, openConfiguredStateFile, processState } from '../run/process.ts';
@@ -233,9 +234,8 @@ export class GatewayAssembly {
       namespacesProblem,
       apiServer: view.apiServer,
       pods: gateway.pods,
-      hasApiServer: cluster.isCurrent,
+      isClusterCurrent: cluster.isCurrent,
       predecessors() {
-        const hasApiServer = cluster.isCurrent();
         return queryPredecessors({
           api,
           clock,
@@ -244,7 +244,7 @@ export class GatewayAssembly {
           adminPort,
           addresses,
           namespaces,
-          hasApiServer,
+          isClusterCurrent: cluster.isCurrent(),
         });
       },
     });

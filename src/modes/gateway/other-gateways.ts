@@ -25,10 +25,19 @@ export const REVISION_LABEL = 'ringfence.dev/known-apps';
  */
 export const GATEWAY_PODS = `${APP_NAME_LABEL}=ringfence,pod-template-generation`;
 
+/** Identifies a gateway that the Helm chart installed. */
+export interface Installation {
+  readonly namespace: string;
+  /** The name of the Helm release, which is also the name of the Lease. */
+  readonly release: string;
+  /** The name of this gateway's pod. */
+  readonly pod: string;
+}
+
 /** Lists the gateway pods of one installation on one node. Rejects with an ApiError. */
 export function listGatewaysOn(
   api: WatchOptions['api'],
-  { namespace, release }: { readonly namespace: string; readonly release: string },
+  { namespace, release }: Pick<Installation, 'namespace' | 'release'>,
   node: string,
   signal: AbortSignal,
 ): Promise<readonly Pod[]> {

@@ -10,7 +10,7 @@ import { fieldsOf, type Pod } from '../../inputs/kubernetes/pod.ts';
 import { readBody } from '../../report/admin/server.ts';
 import type { NetworkNamespaces } from './node/network-namespaces.ts';
 import type { NodeAddresses } from './node/node-addresses.ts';
-import { listGatewaysOn } from './other-gateways.ts';
+import { type Installation, listGatewaysOn } from './other-gateways.ts';
 
 /** The timeout of the query. It must be shorter than the timeout of the chart's readiness probe. */
 const QUERY_TIMEOUT_MS = 2_500;
@@ -26,7 +26,6 @@ export interface Predecessor {
   readonly hasApiServer?: boolean;
 }
 
-type Installation = Readonly<Record<'namespace' | 'release' | 'pod', string>>;
 type GatewayPod = Pick<Pod, 'name' | 'addresses' | 'ready'>;
 
 export interface PredecessorOptions {
@@ -38,17 +37,17 @@ export interface PredecessorOptions {
   readonly adminPort: number;
   readonly addresses: Pick<NodeAddresses, 'readPods'>;
   readonly namespaces: Pick<NetworkNamespaces, 'find'>;
-  /** Whether this gateway can reach the API server. */
-  readonly hasApiServer: boolean;
+  /** False while this gateway uses cached pods, or cannot watch the API server. */
+  readonly isClusterCurrent: boolean;
 }
 
 /** Queries each of the node's other gateways. Never rejects. */
 export async function queryPredecessors(options: PredecessorOptions): Promise<readonly Predecessor[]> {
-  const { api, clock, installation, node, hasApiServer } = options;
+  const { api, clock, installation, node, isClusterCurrent } = options;
   if (installation === undefined) return [];
   const signal = timeoutSignal(clock, QUERY_TIMEOUT_MS);
   try {
-    const pods = hasApiServer
+    const pods = isClusterCurrent
       ? (await listGatewaysOn(api, installation, node, signal)).filter(({ finished, leaving }) => !finished && !leaving)
       : await findGatewaysOnNode(installation, options);
     const others = pods.filter(({ name }) => name !== installation.pod);
@@ -77,14 +76,14 @@ async function findGatewaysOnNode(
 /** Queries one gateway pod. Returns an empty list if no gateway is running in it. */
 async function queryGateway(
   pod: GatewayPod,
-  { adminPort: port, hasApiServer }: PredecessorOptions,
+  { adminPort: port, isClusterCurrent }: PredecessorOptions,
   signal: AbortSignal,
 ): Promise<readonly Predecessor[]> {
   const [host] = pod.addresses;
   if (host === undefined) return [];
   const name = `the gateway ${pod.name}`;
   // Both list the fences. The status takes longer, but includes the state of the API server.
-  const path = hasApiServer ? '/api/v1/adoption?brief=true' : '/api/v1/status';
+  const path = isClusterCurrent ? '/api/v1/adoption?brief=true' : '/api/v1/status';
   const request = get({ host, port, path, signal, agent: false });
   try {
     const response = await new Promise<IncomingMessage>((resolve, reject) =>
@@ -94,7 +93,7 @@ async function queryGateway(
     if (Array.isArray(fences)) {
       // A fence is named after its pod, with a `:port` suffix if the pod has several fences.
       const fencedPods = new Set(fences.map((fence) => String(fieldsOf(fence)['name']).replace(/:\d+$/, '')));
-      if (hasApiServer) return [{ name, fencedPods }];
+      if (isClusterCurrent) return [{ name, fencedPods }];
       const { lastAnswer, problem } = fieldsOf(fieldsOf(gateway)['apiServer']);
       return [{ name, fencedPods, hasApiServer: typeof lastAnswer === 'string' && problem === null }];
     }

@@ -39,7 +39,7 @@ export interface ReadinessOptions {
   readonly namespacesProblem: string | undefined;
   apiServer(): ApiServerState;
   /** False while the gateway uses cached pods, or cannot watch the API server. */
-  hasApiServer(): boolean;
+  isClusterCurrent(): boolean;
   pods(): readonly LocalPod[];
   /** Queries the node's other gateways. Never rejects. */
   predecessors(): Promise<readonly Predecessor[]>;
@@ -82,7 +82,7 @@ async function findTakeoverBlockers({
   settings,
   namespacesProblem,
   apiServer,
-  hasApiServer,
+  isClusterCurrent,
   pods,
   predecessors,
 }: ReadinessOptions): Promise<readonly string[]> {
@@ -95,7 +95,7 @@ async function findTakeoverBlockers({
   const unfenced = pods().filter(
     (one) => isWaiting(one) || (one.why !== undefined && one.plan.skipped?.isMisconfigured),
   );
-  const lacksApiServer = !hasApiServer();
+  const lacksApiServer = !isClusterCurrent();
   if (ownProblems.length === 0 && unfenced.length === 0 && !lacksApiServer) return [];
   const others = await predecessors();
   const outages = lacksApiServer ? others.flatMap((other) => whyKeptForApiServer(other, apiServer())) : [];

@@ -21,6 +21,7 @@ import { found } from '../../report/findings/finding.ts';
 import { type AppRecord, BY_SELECTOR, NAMINGS } from '../gateway/app-namings.ts';
 import type { GossipRingView } from '../gateway/cluster-watch.ts';
 import type { PlannedMember } from '../gateway/gateway.ts';
+import type { Installation } from '../gateway/other-gateways.ts';
 import { pendingGateways } from '../gateway/pending-gateways.ts';
 import { readRingLabels, ringLabelsOf } from '../gateway/ring-labels.ts';
 import { UNRESPONSIVE_AFTER_MS } from './collect-reports.ts';
@@ -43,15 +44,6 @@ const LEASE_RELEASE_TIMEOUT_MS = 2_000;
  */
 const CRD_GRACE_MS = 120_000;
 const WHY_MAX_BYTES = 700;
-
-/** Identifies a gateway that the Helm chart installed. */
-export interface Installation {
-  readonly namespace: string;
-  /** The name of the Helm release, which is also the name of the Lease. */
-  readonly release: string;
-  /** The name of this gateway's pod. */
-  readonly pod: string;
-}
 
 export interface CoordinationOptions extends Omit<FollowerOptions, 'statusOf' | 'hasLeader' | 'isNew'> {
   readonly api: WritableApi;

@@ -30,7 +30,7 @@ const OPTIONS = {
 /** A gateway whose time for the first fences is over. */
 async function open(t: Test, pods: LocalPod[], others: Predecessor[], written = '', namespacesFault?: string) {
   const clock = createFakeClock();
-  const world = { isKnown: false, hasApiServer: true, pods: [local('first', 'is getting its fence')], others };
+  const world = { isKnown: false, isClusterCurrent: true, pods: [local('first', 'is getting its fence')], others };
   const warnings: string[] = [];
   const probe = createReadinessProbe({
     clock,
@@ -38,7 +38,7 @@ async function open(t: Test, pods: LocalPod[], others: Predecessor[], written = 
     log: { warn: (_, line) => void warnings.push(line) },
     settings: parseConfig(`gateway: { ${written} }`, 'g.yaml', {}).gateway as GatewayFile,
     apiServer: () => ({ isKnown: world.isKnown, lastAnswerMs: 0, problem: 'refused' }),
-    hasApiServer: () => world.hasApiServer,
+    isClusterCurrent: () => world.isClusterCurrent,
     pods: () => world.pods,
     predecessors: async () => world.others,
   });
@@ -111,7 +111,12 @@ t.test('the other gateways of the node are asked for their pods', async (t) => {
     return { metadata: { resourceVersion: '1' }, items: [] };
   };
   const ask = (get = list) =>
-    queryPredecessors({ ...OPTIONS, api: { get } as KubernetesApi, adminPort: admin.address.port, hasApiServer: true });
+    queryPredecessors({
+      ...OPTIONS,
+      api: { get } as KubernetesApi,
+      adminPort: admin.address.port,
+      isClusterCurrent: true,
+    });
   const guards = new Set(['ns/a', 'ns/b']);
   t.strictSame(await ask(), [
     { name: 'the gateway ready', fencedPods: guards },
@@ -130,7 +135,7 @@ t.test('the other gateways of the node are asked for their pods', async (t) => {
 t.test('a gateway without the API server replaces only a gateway that has lost it too', async (t) => {
   const fencedPods = new Set(['ns/a']);
   const { probe, world } = await open(t, [local('a')], [{ name: 'old', fencedPods, hasApiServer: true }]);
-  world.hasApiServer = false;
+  world.isClusterCurrent = false;
   t.strictSame(await probe(), ['this gateway cannot reach the API server, and old can: refused']);
   world.others = [{ name: 'old', fencedPods: 'it does not respond' }];
   matches(t, await probe(), [/old does not say whether it can/]);
@@ -138,7 +143,7 @@ t.test('a gateway without the API server replaces only a gateway that has lost i
   t.strictSame(await probe(), []);
 
   const alone = await open(t, [local('a')], []);
-  alone.world.hasApiServer = false;
+  alone.world.isClusterCurrent = false;
   t.strictSame(await alone.probe(), [], 'after a reboot, there is no other gateway');
 });
 
@@ -168,7 +173,7 @@ t.test('without the API server, the other gateways are found in the CNI results'
       ...OPTIONS,
       api: {} as KubernetesApi,
       adminPort: admin.address.port,
-      hasApiServer: false,
+      isClusterCurrent: false,
       addresses: { readPods: async () => results },
       namespaces: { find: (addresses) => (addresses.includes('127.0.0.1') ? 'file' : undefined) },
     });
