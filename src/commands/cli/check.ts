@@ -224,6 +224,7 @@ function gatewayLines({ gateway, pendingGateways }: CheckReport): Block[] {
       : [
           `To install the gateways at stage observe, which only monitors gossip, ${gateway.loadsImage ? 'build' : 'push'} the image as ${TAGGED_IMAGE} and run:`,
           paragraph('  ', toned('command', gateway.install)),
+          'If the namespace ringfence has a default-deny NetworkPolicy, add --set networkPolicy.defaultDeny=true.',
         ]),
   ];
 }

@@ -100,6 +100,7 @@ Gateways could run on this cluster.
   - A gateway needs the Pod Security level privileged, and effectively has root access to its node. This check cannot see kernel modules or admission policies.
 To install the gateways at stage observe, which only monitors gossip, push the image as $IMAGE:${VERSION} and run:
   kubectl create namespace ringfence && kubectl label --overwrite namespace ringfence pod-security.kubernetes.io/enforce=privileged && helm install ringfence deploy/chart -n ringfence --wait --set image.repository="$IMAGE"
+If the namespace ringfence has a default-deny NetworkPolicy, add --set networkPolicy.defaultDeny=true.
 `,
   );
   matches(t, read('calls'), /proxy --unix-socket=\S+ --reject-methods=\^\(POST\|PUT\|PATCH\|DELETE/);
