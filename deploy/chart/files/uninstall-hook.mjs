@@ -1,5 +1,6 @@
 // Runs twice before `helm uninstall` deletes the gateways:
-// - `lower` changes the fences that add a label to `observe`, together. There, a member with a fence can gossip with one that has none.
+// - `lower` changes the fences that add a label to `observe`, together. There, a member with a fence can gossip with
+//   one that has none.
 // - `remove` retires the gateways, and waits until the nftables rules are gone on every gateway's node.
 import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -12,6 +13,8 @@ const ANSWER_MAX_MS = 10_000;
 const CONNECT_MAX_MS = 15_000;
 /** Longer than Kubernetes takes to mark the pods of a dead node as not ready. */
 const NOT_READY_MAX_MS = 75_000;
+/** How long a gateway gets for each stage. A fence refuses while another stage change is in progress. */
+const STAGE_MAX_MS = 30_000;
 /** How long the gateways' retirement waits for the nodes that have no running gateway. */
 const DOWN_NODES_MAX_MS = 30_000;
 /** Prometheus must scrape a retired gateway, or RingfenceGatewaysGone fires. This covers its default interval. */
@@ -26,8 +29,9 @@ async function ask(url, token, options) {
   const answer = await fetch(url, { ...options, headers, signal: AbortSignal.timeout(ANSWER_MAX_MS) }).catch(() => {
     throw new Error(`Cannot reach ${new URL(url).origin}. ${POLICY_HINT}`);
   });
-  if (!answer.ok) throw Object.assign(new Error(`${url} returned HTTP ${answer.status}.`), { status: answer.status });
-  return answer.json();
+  if (answer.ok) return answer.json();
+  const { error, final } = await answer.json().catch(() => ({}));
+  throw Object.assign(new Error(`${url} returned HTTP ${answer.status}${error ? `: ${error}` : ''}.`), { final });
 }
 
 function askApi(path, options) {
@@ -113,6 +117,23 @@ function warningsAbout(gateways) {
   });
 }
 
+/**
+ * Lowers one gateway's fences in `rings` to `stage`. It reads them again, because pods start and stages change while
+ * the hook runs. Fences that are already at `stage` get the request too: a busy one may be about to advance, and at
+ * `observe` the request stops a fence from advancing later.
+ */
+async function lowerGateway(pod, rings, stage) {
+  const { fences } = await askGateway(pod, 'status');
+  const due = fences.filter((fence) => rings.has(fence.cluster) && STAGES.indexOf(fence.stage) >= STAGES.indexOf(stage));
+  const requests = due.map(({ name }) =>
+    askGateway(pod, 'stage', { fence: name, stage, force: true }).catch(({ final, message }) => {
+      // A final refusal means that the fence translates labels, and stays at `accept`.
+      if (!final) throw new Error(`The fence ${name} on ${nodeOf(pod)} did not change to ${stage}. ${message}`);
+    }),
+  );
+  await Promise.all(requests);
+}
+
 /** Fences that are two stages apart reject each other, so all fences reach one stage before any takes the next. */
 async function lower() {
   await retry(CONNECT_MAX_MS, () => podsOf('ringfence'));
@@ -126,16 +147,9 @@ async function lower() {
     if (own.some((fence) => fence.stage !== 'observe' && fence.ring?.members.alive > own.length))
       console.log(`WARNING: ${ring} has members outside the running gateways. If they have their own fences, lower those to accept now.`);
   }
+  const affected = gateways.filter(({ fences }) => fences.some(({ cluster }) => rings.has(cluster)));
   for (const stage of ['label', 'accept', 'observe']) {
-    const requests = gateways.flatMap(({ pod, fences }) =>
-      fences
-        .filter((fence) => rings.has(fence.cluster) && STAGES.indexOf(fence.stage) > STAGES.indexOf(stage))
-        .map(({ name }) => askGateway(pod, 'stage', { fence: name, stage, force: true })),
-    );
-    for (const { reason } of await Promise.allSettled(requests)) {
-      // 404 means that the pod is gone. 409 means that the fence translates labels, and so cannot run at `observe`.
-      if (reason !== undefined && reason.status !== 404 && reason.status !== 409) throw reason;
-    }
+    await Promise.all(affected.map(({ pod }) => retry(STAGE_MAX_MS, () => lowerGateway(pod, rings, stage))));
   }
   console.log('The fences are ready to be removed.');
 }
@@ -174,6 +188,16 @@ async function clearRingObjects() {
   }
 }
 
+/**
+ * The runtimes use /var/run/netns. On most nodes, /var/run is an absolute link to /run, which leads out of the debug
+ * pod's /host. On k3d, it is a separate directory.
+ */
+function removalCommand(node) {
+  const directory = NETNS_DIR ?? (node.startsWith('k3d-') ? '/var/run/netns' : '/run/netns');
+  const command = `ringfence gateway --remove --netns /host${directory}`;
+  return `kubectl debug node/${node} -n ${NAMESPACE} -it --profile=sysadmin --image=${IMAGE} -- ${command}`;
+}
+
 async function remove() {
   // While a gateway is down, its kernel fallback blocks members that have lost their rules. So its node goes first.
   await awaitRemovers((gateway) => !isReady(gateway), Math.min(DOWN_NODES_MAX_MS, Number(SECONDS) * 1_000));
@@ -183,8 +207,7 @@ async function remove() {
   if (left.length > 0) {
     process.exitCode = 1;
     console.log('These nodes still have nftables rules, which can block gossip. Run the command for each node that still exists:');
-    const command = `ringfence gateway --remove --netns /host${NETNS_DIR}`;
-    for (const node of left) console.log(`kubectl debug node/${node} -n ${NAMESPACE} -it --profile=sysadmin --image=${IMAGE} -- ${command}`);
+    for (const node of left) console.log(removalCommand(node));
     console.log(`Then: helm uninstall ${RELEASE} -n ${NAMESPACE} --no-hooks`);
     return;
   }

@@ -168,11 +168,6 @@ capabilities: { drop: [ALL] }
 {{ .Values.netnsDir | default "/var/run/netns" }}
 {{- end }}
 
-{{/* The same directory for `kubectl debug node`. Below its /host, an absolute link from /var/run to /run leads out of the node's files. */}}
-{{- define "ringfence.netns-dir" -}}
-{{ .Values.netnsDir | default "/run/netns" }}
-{{- end }}
-
 {{- define "ringfence.netns-volume" -}}
 # containerd creates this directory for the first pod without hostNetwork, which may be this pod.
 - name: netns

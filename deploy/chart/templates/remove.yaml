@@ -44,7 +44,9 @@ spec:
             - { name: RELEASE, value: {{ .Release.Name | quote }} }
             - { name: NAME, value: {{ include "ringfence.name" . | quote }} }
             - { name: IMAGE, value: {{ include "ringfence.image" . | quote }} }
-            - { name: NETNS_DIR, value: {{ include "ringfence.netns-dir" . | quote }} }
+            {{- with .Values.netnsDir }}
+            - { name: NETNS_DIR, value: {{ quote . }} }
+            {{- end }}
             - { name: SECONDS, value: "120" }
             {{- include "ringfence.token" . | nindent 12 }}
           securityContext: {{- include "ringfence.no-rights" . | nindent 12 }}
