@@ -35,6 +35,8 @@ export class SimulatedRing {
   /** The number of pods that gossip. */
   size = 0;
   label = 'none';
+  /** Overrides `label` for new fenced pods, and with a suffix for their twins. */
+  exactLabel: string | undefined;
   /** Whether a fenced member has learned of a foreign member in this round. */
   hasMetForeignMember = false;
   /** What the fenced members have noticed of each other in this round. */
@@ -119,10 +121,10 @@ export class SimulatedRing {
   }
 
   /** Creates the pod of another ring, which the gateways do not select. One that is not quiet tries to join `group`. */
-  createForeignPod(group: string, node: ClusterNode, manner: string): AppPod {
+  createForeignPod(group: string, node: ClusterNode, manner: string, label?: string): AppPod {
     const foreignGroup = `heir-of-${group}`;
     const app = {
-      label: this.#foreignLabel(group, manner),
+      label: label ?? this.#foreignLabel(group, manner),
       resolvePeers: () => (manner === 'quiet' ? [] : this.#addressesOf(group)),
       onMemberEvent() {},
     };
@@ -235,6 +237,7 @@ export class SimulatedRing {
   }
 
   #labelOf(group: string): string {
+    if (this.exactLabel !== undefined) return group === this.name ? this.exactLabel : `${this.exactLabel}-${group}`;
     return this.label === 'none' ? '' : `${this.label}-${group}`;
   }
 

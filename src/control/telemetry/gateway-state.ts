@@ -170,6 +170,24 @@ export interface ClusterRing {
   readonly isStalled: boolean;
   /** Set if a fence on this node has just changed its stage, and the leader's report does not show the change yet. */
   readonly isOutdated?: boolean;
+  /** Missing if the leader or the CRD is from an earlier release of Ringfence. */
+  readonly labelHandover?: LabelHandover | undefined;
+}
+
+/** The same shape as the overview's `ShownHandover`. */
+export interface LabelHandover {
+  readonly state: string;
+  readonly summary: string;
+  readonly reasons: string[];
+  readonly done: number;
+  readonly total: number;
+  readonly change?: LabelChange | undefined;
+}
+
+export interface LabelChange {
+  readonly label: string;
+  readonly text: string;
+  readonly helmFlag?: string | undefined;
 }
 
 /** The same shape as the overview's `Answer`. */

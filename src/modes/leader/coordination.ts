@@ -390,6 +390,7 @@ export function clusterRingOf(status: RingStatus | undefined, object?: ClusterRi
     findings: status.allFindings,
     signals: status.signals,
     next: status.next,
+    labelHandover: status.labelHandover,
     knocks: status.knocks,
     silentNodes,
     progress: stop?.message,

@@ -29,6 +29,7 @@ import { cutOffFacts } from '../../report/findings/of-cut-off.ts';
 import type { FenceSurroundings } from '../../report/findings/of-fence.ts';
 import { ringHealth } from '../../report/findings/of-process.ts';
 import { foreignMembersIn, readingOf } from '../../report/findings/reading.ts';
+import { memberFactsOf } from '../../report/handover/facts.ts';
 import type { LocalPod } from '../gateway/pod-reconciler.ts';
 import { qualifiedName } from '../gateway/survey.ts';
 import type { QueryGateway } from './collect-reports.ts';
@@ -375,6 +376,7 @@ function reportOf(
           ...podFieldsOf(fence),
           appLabel,
           hasKeys: inspection.keys.count() > 0,
+          handoverFacts: memberFactsOf(fence),
           ...refusedLabelsOf(fence),
           ...natEndpointOf(fence),
           ...(adoption.loneApp.isIsolated() && { isAppAlone: true }),

@@ -41,6 +41,7 @@ import {
   siblingNodesOf,
   suspendedGossipRings,
 } from './gossip-rings.ts';
+import { labelHandoverOf } from './label-handover.ts';
 import { podDigestsOf } from './pod-digests.ts';
 import type { NodeFacts } from './ring-facts.ts';
 import { labelUsers } from './ring-label.ts';
@@ -301,6 +302,7 @@ export class Leader {
     const reports = nodes.flatMap(({ report }) => report ?? []);
     const isHere = ({ subject = '' }: Finding) => Number(listed.nodes.includes(subject));
     const podInDoubt = listed.pods.find(({ origin }) => origin?.doubt !== undefined);
+    const othersWith = (label: string): readonly string[] => usersOf(listed.ring, label);
     const { status, messageDigest, settling, isRelabelling } = ringStatusOf({
       ...this.#statusContextOf(object),
       ...acceptSpec(object, listed, settings),
@@ -308,7 +310,7 @@ export class Leader {
       labelFacts: {
         ...labelFactsOf(listed),
         before: readStatus(object.status),
-        othersWith: (label) => usersOf(listed.ring, label),
+        othersWith,
       },
       selectedAddresses: selected,
       app: appNameOf(listed),
@@ -338,7 +340,9 @@ export class Leader {
       handovers: listed.handovers || undefined,
       startUnfenced: (status.members ?? 0) - listed.pods.filter(({ pod }) => pod.awaitsFence || hasSidecar(pod)).length,
     };
-    await this.#write(object, { ...status, ...podFields }, state, messageDigest);
+    const labelHandover = labelHandoverOf(listed, nodes, status, othersWith);
+    const digest = digestOf([messageDigest, labelHandover]);
+    await this.#write(object, { ...status, ...podFields, labelHandover }, state, digest);
   }
 
   /**

@@ -6,6 +6,7 @@
 import { createHmac, timingSafeEqual } from 'node:crypto';
 import * as z from 'zod';
 import { STAGES } from '../../core/policy/stage.ts';
+import { memberFactsSchema } from '../../report/handover/facts.ts';
 import {
   answerSchema,
   findingSchema,
@@ -123,6 +124,8 @@ const reportedFence = rosterFence.extend({
   needsFreshAnswers: z.boolean().optional(),
   /** How long the change to the next stage must remain safe before the leader applies it. */
   settleMs: z.number(),
+  /** Earlier Ringfence releases omit this field. It is only reported, so an invalid value does not fail the report. */
+  handoverFacts: memberFactsSchema.optional().catch(undefined),
 });
 export type ReportedFence = z.output<typeof reportedFence>;
 

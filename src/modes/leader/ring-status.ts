@@ -470,6 +470,7 @@ export function differsBeyondMessages(a: RingStatus | undefined, b: RingStatus):
         signals: [],
         podDigests: [],
         manualStep: undefined,
+        labelHandover: undefined,
         knocks: status.knocks?.kind,
         next: status.next && { ...status.next, against: [], objections: [] },
       },

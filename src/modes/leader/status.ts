@@ -63,6 +63,18 @@ export const manualStepSchema = z.object({
   atMs: count.describe('When the command was run, in milliseconds since the epoch.'),
 });
 
+const labelHandoverSchema = z.object({
+  state: z.string().describe('available, in_progress, removable, idle_pods, needed or unsupported.'),
+  summary: z.string(),
+  reasons: z.array(z.string()).describe('What still needs the fences.'),
+  done: count.describe('The number of members that set and verify the cluster label.'),
+  total: count.describe('The number of members, excluding idle pods.'),
+  change: z
+    .object({ label: z.string(), text: z.string(), helmFlag: z.string().optional() })
+    .optional()
+    .describe("How to set the label in the apps. helmFlag is an argument for helm upgrade of the app's chart."),
+});
+
 export const statusSchema = z.object({
   observedGeneration: count,
   installation: z
@@ -114,6 +126,9 @@ export const statusSchema = z.object({
     .string()
     .optional()
     .describe('Set if another ring uses the same cluster label as this ring or its apps.'),
+  labelHandover: labelHandoverSchema
+    .optional()
+    .describe("Whether the ring still needs its fences, or its apps' own cluster label protects it."),
   app: z.string().optional().describe("The most common app name among the ring's pods."),
   release: z
     .string()

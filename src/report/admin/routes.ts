@@ -1,6 +1,7 @@
 /** The routes of the admin API. Each maps a request object to a response object, without using a socket. */
 
 import type { FenceState } from '../../control/fence/state.ts';
+import { peerFactsSchema } from '../handover/without-leader.ts';
 import { adoptionOf } from './adoption.ts';
 import { denyWrite, tokenUsedBy, type WriteToken } from './auth.ts';
 import { type AdminRequest, type AdminResponse, failure, JSON_TYPE, json, REPORT_PATH, text } from './http.ts';
@@ -188,7 +189,14 @@ async function overview(feed: OverviewFeed, { query }: AdminRequest): Promise<Ad
   if (query.get('brief') !== 'true') return { status: 200, contentType: JSON_TYPE, body: `${body}\n` };
   // `status --fleet` queries every fence of a ring, and the member tables would be most of each response.
   const { rings } = JSON.parse(body) as Overview;
-  return json(200, { rings: rings.map(({ id, verdict, signals }) => ({ id, verdict, signals })) });
+  return json(200, {
+    rings: rings.map(({ id, verdict, signals, handoverFacts }) => ({
+      id,
+      verdict,
+      signals,
+      handoverFacts: peerFactsSchema.safeParse(handoverFacts).data,
+    })),
+  });
 }
 
 function events(feed: OverviewFeed, { remoteAddress }: AdminRequest): AdminResponse {

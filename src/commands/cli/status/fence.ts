@@ -11,6 +11,7 @@ import { isPodsSource } from '../../../report/findings/released.ts';
 import type { Level } from '../../../report/findings/row.ts';
 import { fieldsOf, listOf, textOf } from '../client/admin.ts';
 import { findingsAt, findingText } from '../client/findings.ts';
+import { handoverLines } from '../client/handover.ts';
 import { signalFields } from '../client/signals.ts';
 import { belongingLines, readinessTone, stepLines } from './findings.ts';
 
@@ -41,6 +42,7 @@ export function fenceLines(fence: FenceStatus, { step, ring, verdict }: Context)
       row(toned('warn', 'foreign label'), `${one?.label} (seen ${count(Number(one?.count), 'time')})`),
     ),
     ...adoptionLines(fence.adoption, step, ring),
+    ...(ring === undefined ? [] : handoverLines(ring, ring.ladder.stage, NAME_WIDTH)),
     ...figureLines(fence),
     ...holdLines(fence),
     ...mergeLines(fence, false),
@@ -146,10 +148,9 @@ function problemText(problem: unknown): Text {
 }
 
 function adoptionLines(adoption: unknown, step: unknown, ring: RingOverview | undefined): Block[] {
-  const { origin, since, starting, auto, waitsFor, next, fallbacks, ambiguous, removable, dns } = fieldsOf(adoption);
+  const { origin, since, starting, auto, waitsFor, next, fallbacks, ambiguous, dns } = fieldsOf(adoption);
   if (textOf(origin) === undefined)
     return [row('stage details', 'not reported, because the fence runs a different version')];
-  const { yes, why } = fieldsOf(removable);
   const unknown = starting === true ? ['; ', toned('warn', 'STARTING: the stage is not known yet')] : '';
   return [
     ...listOf(fallbacks).map(fallbackLine),
@@ -158,7 +159,6 @@ function adoptionLines(adoption: unknown, step: unknown, ring: RingOverview | un
     row('since', [`${textOf(since)} (${textOf(origin)})`, unknown]),
     ...listOf(dns).map(dnsLine),
     ...(ambiguous === 0 ? [] : [row('ambiguous', `${textOf(ambiguous)} addresses are shared by several members`)]),
-    row('removable', `${yes === true ? 'yes' : 'no'}: ${textOf(why)}`),
   ];
 }
 

@@ -2,6 +2,7 @@
  * Combines the health that a ring's fences report, for `status --fleet`. Without a leader, nothing else does that, and
  * a symptom such as a rejected join is visible at only one fence.
  */
+
 import { oneLine } from '../../../base/process/exit.ts';
 import type { ReportedSignal } from '../../../control/telemetry/gateway-state.ts';
 import type { Overview, RingOverview, Verdict } from '../../../report/admin/overview/model.ts';
@@ -9,6 +10,12 @@ import { overallVerdict } from '../../../report/admin/overview/verdict.ts';
 import { verdictKindOf, worstFirst } from '../../../report/findings/finding.ts';
 import { combineSignals } from '../../../report/findings/signals/signal.ts';
 import { sentences } from '../../../report/findings/words.ts';
+import {
+  handoverWithoutLeader,
+  type PeerFacts,
+  peerFactsSchema,
+  processFactsSchema,
+} from '../../../report/handover/without-leader.ts';
 import { needsAttention } from '../../../report/page/signal-text.ts';
 import {
   AdminRefusal,
@@ -31,6 +38,8 @@ const TIMEOUT_MS = 3_000;
 export interface Peer {
   readonly name: string;
   readonly admin: string;
+  /** The member's address. Unset for a gateway. */
+  readonly address?: string;
   /** Whether it is known to run a fence, so that the ring's health is unknown without its response. */
   readonly mustRespond: boolean;
 }
@@ -45,6 +54,8 @@ interface PeerReport {
   readonly name: string;
   readonly verdict: Verdict;
   readonly signals: readonly ReportedSignal[];
+  readonly address: string | undefined;
+  readonly handoverFacts: PeerFacts | undefined;
 }
 
 /** `fences` are the chosen fences of the sidecar or host at `admin`, from /api/v1/adoption. */
@@ -81,7 +92,17 @@ export async function ringOfFleet(ring: RingOverview, peers: readonly Peer[]): P
   });
   reports.sort((a, b) => worstFirst(a.verdict, b.verdict) || a.name.localeCompare(b.name));
   const signals = combineSignals([signalsOf(ring), ...reports.map(({ signals }) => signals)]);
-  return { combined: { ...ring, verdict: worstVerdict(ring.verdict, reports), signals }, missing: missing.sort() };
+  const combined = { ...ring, verdict: worstVerdict(ring.verdict, reports), signals };
+  return { combined: { ...combined, labelHandover: handoverOfFleet(combined, reports) }, missing: missing.sort() };
+}
+
+function handoverOfFleet(ring: RingOverview, reports: readonly PeerReport[]): RingOverview['labelHandover'] {
+  const local = processFactsSchema.safeParse(ring.handoverFacts).data;
+  const peers = new Map<string, PeerFacts>();
+  for (const { address, handoverFacts } of reports) {
+    if (address !== undefined && handoverFacts !== undefined) peers.set(address, handoverFacts);
+  }
+  return local && handoverWithoutLeader(ring, local, peers);
 }
 
 /** `reports` must be sorted, worst first. A fence that merely knows less than this one does not change the verdict. */
@@ -94,7 +115,7 @@ function worstVerdict(own: Verdict, reports: readonly PeerReport[]): Verdict {
 }
 
 /** Returns nothing if the process has no fence in the ring, as after its address was reused. */
-async function askPeer({ name, admin }: Peer, ring: string): Promise<PeerReport[]> {
+async function askPeer({ name, admin, address }: Peer, ring: string): Promise<PeerReport[]> {
   // The token is not sent, because the address comes from gossip.
   const answer = await callAdmin({ admin, path: '/api/v1/overview?brief=true', timeoutMs: TIMEOUT_MS });
   return listOf(fieldsOf(answer)['rings'])
@@ -102,7 +123,13 @@ async function askPeer({ name, admin }: Peer, ring: string): Promise<PeerReport[
     .filter(({ id, verdict }) => id === ring && isAnswer(verdict))
     .map((found) => {
       const verdict = found['verdict'] as Verdict;
-      return { name, verdict: { ...verdict, kind: verdictKindOf(verdict.kind) }, signals: signalsOf(found) };
+      return {
+        name,
+        address,
+        verdict: { ...verdict, kind: verdictKindOf(verdict.kind) },
+        signals: signalsOf(found),
+        handoverFacts: peerFactsSchema.safeParse(found['handoverFacts']).data,
+      };
     });
 }
 
@@ -119,7 +146,7 @@ function peersOf(fences: readonly Fields[], admin: string): Peer[] {
     const mayHaveFence = outcome === 'fence' ? state !== 'left' : outcome !== 'none' && (isAlive || inDns === true);
     if (!mayHaveFence || peers.get(address)?.mustRespond) continue;
     const mustRespond = isAlive && outcome === 'fence';
-    peers.set(address, { name: name ?? address, admin: adminAt(address, admin), mustRespond });
+    peers.set(address, { name: name ?? address, address, admin: adminAt(address, admin), mustRespond });
   }
   return [...peers.values()];
 }

@@ -24,6 +24,7 @@ import {
   withRecheck,
 } from '../client/admin.ts';
 import { clusterRows, remoteRingLines } from '../client/cluster.ts';
+import { handoverLines } from '../client/handover.ts';
 import { askOtherGateways, fencesOf, type GatewayFences } from '../client/other-gateways.ts';
 import { askOverview, belongsText, chosenRings, chosenVerdict, sentenceOf } from '../client/overview.ts';
 import { signalFields } from '../client/signals.ts';
@@ -75,7 +76,9 @@ export async function printFleet(flags: StatusFlags): Promise<number> {
   } else if (flags.verbose === true || verdict === undefined) {
     const parts = fences.map((fence) => {
       const [judged] = chosenRings(overview, { fence: String(fence['name']) });
-      return fleetLines(fence, signalFields(judged, NAME_WIDTH, { shown: verdict?.text ?? '', isVerbose: true }));
+      const signals = signalFields(judged, NAME_WIDTH, { shown: verdict?.text ?? '', isVerbose: true });
+      const handover = judged === undefined ? [] : handoverLines(judged, judged.ladder.stage, NAME_WIDTH);
+      return fleetLines(fence, [...signals, ...handover]);
     });
     printReport(verdict, [missingLines(missing, missing.length), ...parts]);
   } else {
@@ -142,7 +145,7 @@ async function printRings(flags: StatusFlags, here: GatewayFences, node: unknown
 function healthLines(ring: RingOverview | undefined): Block[] {
   if (ring === undefined) return [];
   const signals = signalFields(ring, NAME_WIDTH, { shown: ring.verdict.text, isVerbose: true });
-  return [paragraph('  ', sentenceOf(ring.verdict)), ...signals];
+  return [paragraph('  ', sentenceOf(ring.verdict)), ...signals, ...handoverLines(ring, ring.ladder.stage, NAME_WIDTH)];
 }
 
 interface AskedRing {

@@ -1,6 +1,8 @@
 /** `ringfence status --json`. */
+
 import type { Overview } from '../../../report/admin/overview/model.ts';
 import { remoteRings } from '../client/cluster.ts';
+import { handoverOf } from '../client/handover.ts';
 import { type Choice, chosenRings } from '../client/overview.ts';
 import { signalsOf } from '../client/signals.ts';
 
@@ -10,6 +12,7 @@ export function printJson(answer: object, overview: Overview | undefined, choice
     id: ring.id,
     verdict: ring.verdict,
     signals: signalsOf(ring),
+    labelHandover: handoverOf(ring),
   }));
   process.stdout.write(`${JSON.stringify(overview === undefined ? answer : { ...answer, rings }, null, 2)}\n`);
 }

@@ -16,6 +16,7 @@ import { isBroken } from '../../../report/findings/row.ts';
 import { needsAttention, textBesideSignals } from '../../../report/page/signal-text.ts';
 import { againstLines, fieldsOf, listOf, textOf } from '../client/admin.ts';
 import { problemsBesidePods } from '../client/findings.ts';
+import { handoverLines } from '../client/handover.ts';
 import { sentenceOf } from '../client/overview.ts';
 import { signalFields, signalsOf } from '../client/signals.ts';
 import { firstOf, isSaid, namesText, readinessTone, waitSuffix } from './findings.ts';
@@ -72,6 +73,8 @@ export function ringLines(shown: ShownRing, said: Verdict | undefined, isOnly: b
     ...memberLines(shown),
     ...deniedLines(ring),
     ...nextLines(shown, isInDoubt || ring.problems.length > 0, isOnly),
+    // Beside other rings, the table sums up the handover. A ring with a problem has more urgent advice.
+    ...(isOnly && !isInDoubt ? handoverLines(ring, ladder.stage, NAME_WIDTH) : []),
   ];
 }
 
@@ -148,16 +151,7 @@ function nextLines(shown: ShownRing, isTroubled: boolean, isOnly: boolean): Bloc
   const { ring, fences, detailFlags } = shown;
   const { next, advice } = ring.ladder;
   if (ring.merge !== null) return remedyLines(shown, ring.merge);
-  if (next === null) {
-    const removable = fences.map(({ adoption }) => fieldsOf(fieldsOf(adoption)['removable'])['yes']);
-    const isRemovable = removable.length > 0 && removable.every((yes) => yes === true);
-    return [
-      ...(ring.ladder.stage === 'enforce' ? [] : [line('next', sentenceOf(advice))]),
-      ...(isRemovable
-        ? [line('removable', 'Every member sends the cluster label itself, so the fence can be removed.')]
-        : []),
-    ];
-  }
+  if (next === null) return ring.ladder.stage === 'enforce' ? [] : [line('next', sentenceOf(advice))];
   const [waitsFor] = fences.flatMap(({ adoption }) => textOf(fieldsOf(adoption)['waitsFor']) ?? []);
   const isDue = advice.kind === 'safe' && !next.auto;
   const notes = next.notes.map((note) => line('', [toned('dim', 'note: '), note]));

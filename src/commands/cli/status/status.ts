@@ -20,6 +20,7 @@ import {
 } from '../client/admin.ts';
 import { clusterLines, clusterRows, remoteRingLines, remoteRings, remoteSignalParts } from '../client/cluster.ts';
 import { gatewayProblems } from '../client/findings.ts';
+import { handoverLines } from '../client/handover.ts';
 import { askOverview, chosenRings, chosenVerdict } from '../client/overview.ts';
 import { signalFields } from '../client/signals.ts';
 import { fenceLines } from './fence.ts';
@@ -58,6 +59,7 @@ export async function printStatus(flags: StatusFlags): Promise<number> {
     printReport(elsewhere.verdict, [
       clusterLines(overview, flags.ring),
       signalFields(elsewhere, 'signals'.length, { shown: elsewhere.verdict.text, isVerbose: flags.verbose === true }),
+      handoverLines(elsewhere, elsewhere.stage, 'handover'.length),
       ['This node has no fence in this ring. Use --fleet to list its members.'],
     ]);
     return EXIT.ok;

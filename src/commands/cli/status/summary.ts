@@ -11,6 +11,7 @@ import { clipped, count, type Text, toned } from '../../../base/terminal/text.ts
 import { formatEndpoint } from '../../../core/protocol/address.ts';
 import type { DowntimeOverview, MemberRow, RingOverview, Verdict } from '../../../report/admin/overview/model.ts';
 import { findingsAt, findingText } from '../client/findings.ts';
+import { handoverCell } from '../client/handover.ts';
 import { belongsText, shortOf } from '../client/overview.ts';
 import { signalCell } from '../client/signals.ts';
 import { firstOf, NAME_MAX_CHARS, namesText, readinessTone } from './findings.ts';
@@ -86,12 +87,14 @@ function ringTable(rings: readonly ShownRing[]): Block[] {
   ];
 }
 
-function nextCell({ merge, problems, verdict, ladder: { next, advice } }: RingOverview): Text {
+function nextCell(ring: RingOverview): Text {
+  const { merge, problems, verdict } = ring;
+  const { next, advice } = ring.ladder;
   if (verdict.kind === 'cut_off') return toned('bad', 'reconnect the member');
   if (merge !== null) return toned('bad', merge.certain ? 'separate the rings' : 'check the warning');
   if (verdict.code === 'wrong_address') return toned('bad', 'correct the address');
   if (verdict.kind === 'split') return toned('bad', verdict.code === 'never_met' ? 'configure peers' : 'rejoin');
-  if (next === null) return '-';
+  if (next === null) return handoverCell(ring);
   if (advice.kind === 'safe' && (problems.length > 0 || verdict.kind === 'unsure')) return next.to;
   return toned(readinessTone(advice.kind), `${next.to}: ${READINESS[advice.kind]}`);
 }

@@ -16,6 +16,7 @@ import type {
   ForeignTraffic,
   RingOverview,
   ShownFinding,
+  ShownHandover,
   ShownSignal,
   Verdict,
 } from './model.ts';
@@ -46,6 +47,12 @@ export function signalsOverCluster(
   gateway: GatewayState | undefined,
 ): readonly ShownSignal[] {
   return withLeaderSignals(own, currentClusterRing(id, gateway)?.signals).map(showSignal);
+}
+
+/** Returns nothing while the leader's report predates a stage change on this node. */
+export function handoverOverCluster(id: string, gateway: GatewayState): ShownHandover | undefined {
+  const ring = clusterRings(gateway).find((one) => one.id === id);
+  return ring?.isOutdated ? undefined : ring?.labelHandover;
 }
 
 /** Omits the fields that only the GossipRing has. */
@@ -130,7 +137,7 @@ function rowOfRing(ring: ClusterRing, here: RingOverview | undefined): ClusterRo
   const verdict = here?.verdict ?? verdictOf(ring);
   const signals = here?.signals ?? ring.signals?.map(showSignal);
   const row = { id, app, members, fenced, foreign, stage, goal, verdict, signals, progress };
-  if (!ring.isOutdated || here === undefined) return row;
+  if (!ring.isOutdated || here === undefined) return { ...row, labelHandover: ring.labelHandover };
   return { ...row, stage: here.ladder.stage, goal: null, progress: OUTDATED, isOutdated: true };
 }
 

@@ -202,6 +202,26 @@ export interface RingOverview {
   readonly facts: readonly { readonly name: string; readonly value: string }[];
   /** When the first of this process's fences in the ring began to observe its gossip. */
   readonly since: Time;
+  /** Set at a gateway, while the leader reports it. */
+  readonly labelHandover?: ShownHandover | undefined;
+  /** Internal. Set outside gateways, where `ringfence status` derives `labelHandover` from these facts. */
+  readonly handoverFacts?: unknown;
+}
+
+/** Whether the ring still needs its fences, or its apps' own cluster label protects it. */
+export interface ShownHandover {
+  /** docs/operate/labels.md lists the states. A later Ringfence release may add more. */
+  readonly state: string;
+  readonly summary: string;
+  /** What still needs the fences. */
+  readonly reasons: readonly string[];
+  /** How many of the `total` gossiping members set and verify the label. */
+  readonly done: number;
+  readonly total: number;
+  /** How to set the label in the apps. `helmFlag` is an argument for `helm upgrade`, if the chart is known. */
+  readonly change?:
+    | { readonly label: string; readonly text: string; readonly helmFlag?: string | undefined }
+    | undefined;
 }
 
 export type Belongs = 'own' | 'foreign' | 'unknown';
@@ -429,7 +449,7 @@ export interface ClusterOverview {
   readonly rings: Bounded<ClusterRow>;
 }
 
-export interface ClusterRow extends Pick<RingOverview, 'id' | 'verdict' | 'signals'> {
+export interface ClusterRow extends Pick<RingOverview, 'id' | 'verdict' | 'signals' | 'labelHandover'> {
   readonly app: string;
   /**
    * `members` counts the ring's pods, `fenced` those with a fence, and `foreign` the foreign members that are alive in

@@ -7,10 +7,12 @@ import type { Endpoint } from '../../../proxy/contract.ts';
 import { processFindings, ringHealth, withCluster } from '../../findings/of-process.ts';
 import { type RingReading, readingOf } from '../../findings/reading.ts';
 import { shortName, some } from '../../findings/words.ts';
+import { processFactsOf } from '../../handover/without-leader.ts';
 import { time } from '../http.ts';
 import type { ProcessState } from '../state.ts';
 import {
   clusterOverview,
+  handoverOverCluster,
   ringsOverCluster,
   signalsOverCluster,
   stepOverCluster,
@@ -99,6 +101,9 @@ function ringOverview(
     ...aboutFindings(findings, verdict),
     facts: factsOf(fences, ring.marks),
     since: time(ring.clock, ring.startedMs),
+    ...(gateway === undefined
+      ? { handoverFacts: processFactsOf(fences) }
+      : { labelHandover: handoverOverCluster(ring.id, gateway) }),
   };
 }
 

@@ -1,0 +1,72 @@
+/** Where each app sets its cluster label. docs/operate/labels.md repeats the keys, for users of sidecars. Pure. */
+
+import type { LabelChange } from '../../control/telemetry/gateway-state.ts';
+import { shellWord } from '../../core/protocol/codec/text.ts';
+import { matchesSelector } from '../../inputs/kubernetes/selector.ts';
+import { sentences } from '../findings/words.ts';
+
+interface ChartValue {
+  /** Matches the Kubernetes labels of the chart's member pods. */
+  readonly selector: string;
+  readonly chart: string;
+  /** As `helm --set` takes it, so a dot within one key is escaped. */
+  readonly key: string;
+  readonly note?: string;
+}
+
+const NAME = 'app.kubernetes.io/name';
+/** The operators and Bitnami's charts use the same app names, but do not set this Kubernetes label. */
+const MEMBER = 'app.kubernetes.io/part-of=memberlist';
+const ALERTMANAGER_NOTE = 'It needs Alertmanager 0.26 or later.';
+
+/** The first row that matches applies. */
+const CHART_VALUES: readonly ChartValue[] = [
+  {
+    selector: `${NAME}=tempo,${MEMBER}`,
+    chart: 'tempo-distributed',
+    key: 'tempo.structuredConfig.memberlist.cluster_label',
+  },
+  {
+    selector: `${NAME}=loki,${MEMBER}`,
+    chart: 'loki',
+    key: 'loki.extraMemberlistConfig.cluster_label',
+    note: 'If you set loki.memberlistConfig, add cluster_label there instead.',
+  },
+  {
+    selector: `${NAME}=mimir,${MEMBER}`,
+    chart: 'mimir-distributed',
+    key: 'mimir.structuredConfig.memberlist.cluster_label',
+  },
+  {
+    selector: `${NAME}=cortex,${MEMBER}`,
+    chart: 'cortex',
+    key: 'config.memberlist.cluster_label',
+    note: 'It needs a Cortex release later than 1.21.',
+  },
+  { selector: `${NAME}=pyroscope`, chart: 'pyroscope', key: 'pyroscope.extraArgs.memberlist\\.cluster-label' },
+  {
+    selector: 'alertmanager,app.kubernetes.io/managed-by=prometheus-operator',
+    chart: 'kube-prometheus-stack',
+    key: 'alertmanager.alertmanagerSpec.clusterLabel',
+    note: `Without that chart, set spec.clusterLabel in the Alertmanager object. ${ALERTMANAGER_NOTE}`,
+  },
+  {
+    selector: `${NAME}=alertmanager`,
+    chart: 'alertmanager',
+    key: 'extraArgs.cluster\\.label',
+    note: ALERTMANAGER_NOTE,
+  },
+];
+
+/** Returns the change that gives `label` to the apps in pods with these Kubernetes labels. */
+export function labelChangeOf(label: string, pods: readonly Readonly<Record<string, string>>[]): LabelChange {
+  const rows = new Set(pods.map((labels) => CHART_VALUES.find(({ selector }) => matchesSelector(selector, labels))));
+  const [row] = rows;
+  // One chart's value would miss the members of another chart.
+  if (row === undefined || rows.size > 1) {
+    const text = `Set the cluster label ${label} in every member, with memberlist.cluster_label (Tempo, Loki, Mimir, Cortex, Pyroscope) or --cluster.label (Alertmanager). For chart values, see docs/operate/labels.md.`;
+    return { label, text };
+  }
+  const text = sentences(`Set this value in the Helm chart ${row.chart}.`, row.note ?? false);
+  return { label, text, helmFlag: `--set-string ${shellWord(row.key)}=${label}` };
+}

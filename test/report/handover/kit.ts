@@ -1,0 +1,11 @@
+/** The facts about members, for the tests of the handover. */
+import { hexOf } from '../../../src/core/protocol/codec/text.ts';
+import type { MemberFacts } from '../../../src/report/handover/facts.ts';
+
+export const RING = 'tempo.prod';
+
+/** A member at `enforce`, whose app sets `appLabel` and whose fence uses `ringLabel`. */
+export function member(name: string, appLabel: string, ringLabel = RING): MemberFacts {
+  const labels = { appLabel: hexOf(appLabel), ringLabel: hexOf(ringLabel) };
+  return { name, stage: 'enforce', ...labels, takesAny: false, isIdle: false, isSerf: false };
+}
