@@ -267,6 +267,45 @@ spec:
                 labelProblem:
                   type: string
                   description: Set if another ring uses the same cluster label as this ring or its apps.
+                labelHandover:
+                  type: object
+                  description: Whether the ring still needs its fences, or its apps' own cluster label protects it.
+                  required:
+                    - state
+                    - summary
+                    - reasons
+                    - done
+                    - total
+                  properties:
+                    state:
+                      type: string
+                      description: available, in_progress, removable, idle_pods, needed or unsupported.
+                    summary:
+                      type: string
+                    reasons:
+                      type: array
+                      description: What still needs the fences.
+                      items:
+                        type: string
+                    done:
+                      type: integer
+                      description: The number of members that set and verify the cluster label.
+                    total:
+                      type: integer
+                      description: The number of members, excluding idle pods.
+                    change:
+                      type: object
+                      description: How to set the label in the apps. helmFlag is an argument for helm upgrade of the app's chart.
+                      required:
+                        - label
+                        - text
+                      properties:
+                        label:
+                          type: string
+                        text:
+                          type: string
+                        helmFlag:
+                          type: string
                 app:
                   type: string
                   description: The most common app name among the ring's pods.

@@ -24,7 +24,10 @@ async function play<Seen>(
   const rings = names.map((name) => new SimulatedRing(world, name, 'prod', new StageModel(undefined, 'auto')));
   await world.run(seed, async () => {
     world.values = { stage: 'auto' };
-    for (const name of names) world.api.create('namespaces', { metadata: { name, annotations } });
+    for (const name of names) {
+      world.api.create('namespaces', { metadata: { name } });
+      world.api.patch({ resource: 'namespaces', name }, { metadata: { annotations } });
+    }
     for (const gateway of world.gateways) gateway.createPod();
     await Promise.all(world.gateways.map((gateway) => gateway.startContainer()));
     await world.sleep(5 * SECOND_MS);

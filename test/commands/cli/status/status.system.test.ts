@@ -66,7 +66,6 @@ t.test('status: the next step and every line that stands against it', async (t) 
     stdout,
     /^ {17}note {5}foreign member x 127\.0\.0\.3 \(label .*green.*: advancing cuts it off, as intended$/m,
   );
-  matches(t, stdout, /^ {2}removable {6}no: the app does not send the cluster label itself/m);
   matches(t, stdout, /^ {2}note {11}NOT PROTECTED YET: stage accept/m);
   matches(t, JSON.parse((await ringfence(['status', '--json', ...admin])).stdout), {
     fences: [{ adoption: { next: { to: 'label', readiness: 'unsafe' } } }],

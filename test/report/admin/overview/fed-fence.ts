@@ -22,13 +22,15 @@ interface FedOptions {
   readonly app?: number;
   /** The numbers of the members whose marks do not arrive. With it, every member answers labelled pings. */
   readonly unmarked?: readonly number[];
+  readonly addressOf?: (member: number) => string;
 }
 
 const WARM_UP_MS = 10_000;
 
-const addressOf = (member: number) => `10.0.${member >> 8}.${member & 255}`;
+const podAddressOf = (member: number) => `10.0.${member >> 8}.${member & 255}`;
 
-export function fedFence({ stage = 'enforce', settings, members = 3, app = 0, unmarked }: FedOptions = {}) {
+export function fedFence(options: FedOptions = {}) {
+  const { stage = 'enforce', settings, members = 3, app = 0, unmarked, addressOf = podAddressOf } = options;
   const config = configOf({ cluster: 'tempo.prod', admit: { cidrs: ['10.0.0.0/16'] }, ...settings });
   const admission = createAdmission({ ...NO_ADMISSION_RULES, cidrs: config.cidrs });
   const identity = { cidrs: config.cidrs, names: config.names };
