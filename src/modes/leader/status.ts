@@ -64,7 +64,11 @@ export const manualStepSchema = z.object({
 });
 
 const labelHandoverSchema = z.object({
-  state: z.string().describe('available, in_progress, removable, idle_pods, needed or unsupported.'),
+  state: z
+    .string()
+    .describe(
+      '`available`: you can set the label. `in_progress`: some members have it. `removable`: the ring no longer needs its fences. `idle_pods`: only idle pods are unchecked. `needed`: keep the fences. `unsupported`: the app cannot set a label.',
+    ),
   summary: z.string(),
   reasons: z.array(z.string()).describe('What still needs the fences.'),
   done: count.describe('The number of members that set and verify the cluster label.'),

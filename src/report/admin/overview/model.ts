@@ -210,7 +210,7 @@ export interface RingOverview {
 
 /** Whether the ring still needs its fences, or its apps' own cluster label protects it. */
 export interface ShownHandover {
-  /** docs/operate/labels.md lists the states. A later Ringfence release may add more. */
+  /** The GossipRing's schema (modes/leader/status.ts) describes the states. A later release may add more. */
   readonly state: string;
   readonly summary: string;
   /** What still needs the fences. */
