@@ -254,7 +254,7 @@ spec:
                   properties:
                     state:
                       type: string
-                      description: available, in_progress, removable, idle_pods, needed or unsupported.
+                      description: "`available`: you can set the label. `in_progress`: some members have it. `removable`: the ring no longer needs its fences. `idle_pods`: only idle pods are unchecked. `needed`: keep the fences. `unsupported`: the app cannot set a label."
                     summary:
                       type: string
                     reasons:
