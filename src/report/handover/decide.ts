@@ -180,7 +180,7 @@ function recommendedChange(facts: HandoverFacts, lead: string | false = false): 
   const current = textOf(facts.members[0]?.ringLabel);
   // Fences that keep their label would have to translate any other label for as long as they run.
   const keepsLabel = facts.adoptsLabel === 'never' && isPlainLabel(current) && facts.othersWith(current).length === 0;
-  const change = labelChangeOf(keepsLabel ? current : uniqueLabelOf(facts), facts.podLabels);
+  const change = labelChangeOf(keepsLabel ? current : uniqueLabelOf(facts.ring, facts.seed), facts.podLabels);
   const advice = keepsLabel
     ? "The label is the ring's configured name. Check that no ring in another cluster has it."
     : 'The label is unique, so do not copy it to another cluster.';

@@ -3,7 +3,6 @@
 import { createHash } from 'node:crypto';
 import { groups } from '../../base/process/group-by.ts';
 import { compareText } from '../findings/words.ts';
-import type { HandoverFacts } from './decide.ts';
 
 /** Characters that need no quoting in YAML, in `helm --set` or in a shell. */
 const PLAIN_LABEL = /^[\w./@-]+$/;
@@ -16,8 +15,8 @@ export function isPlainLabel(label: string): boolean {
   return PLAIN_LABEL.test(label);
 }
 
-/** Returns the ring's name with a suffix that differs between clusters. */
-export function uniqueLabelOf({ ring, seed }: HandoverFacts): string {
+/** Returns the ring's name with a suffix that comes from `seed`, which must differ between clusters. */
+export function uniqueLabelOf(ring: string, seed: string): string {
   const suffix = createHash('sha256').update(`${ring}\n${seed}`).digest('hex').slice(0, SUFFIX_CHARS);
   return `${prefixOf(ring)}${suffix}`;
 }
