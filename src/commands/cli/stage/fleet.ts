@@ -27,6 +27,7 @@ import { type CheckedStep, isStarting } from './checked-step.ts';
 import { type Fleet, type FleetFlags, fleetOf, LIST_MS, lastOrderIn, type Member, nameOf } from './fleet-members.ts';
 import { listReasons } from './reasons.ts';
 import { remark, restartWarnings } from './remark.ts';
+import { withoutResolvedObjections } from './resolved-objections.ts';
 import { namedMembers } from './ring.ts';
 
 /**
@@ -179,7 +180,7 @@ export async function checkFleet(stage: string, flags: FleetFlags, timeMs: numbe
     // A fence may warn that another fence is still at a higher stage (`fence_ahead`). Omit those warnings. By now, the
     // other fence has either changed to `stage` too, or is listed as a failure.
     return finish(said, 'FAILED', there, [
-      ...namedMembers('cuts off', moved, 'fence_ahead'),
+      ...namedMembers('cuts off', withoutResolvedObjections(moved), 'fence_ahead'),
       ...restartWarnings(moved),
     ]);
   };

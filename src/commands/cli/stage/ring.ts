@@ -8,6 +8,7 @@ import { toned } from '../../../base/terminal/text.ts';
 import type { ObjectionCode } from '../../../control/adoption/readiness/readiness.ts';
 import { againstLines, type Fields, fieldsOf, listOf, textOf } from '../client/admin.ts';
 import { type RemarkKind, remark, restartWarnings } from './remark.ts';
+import { withoutResolvedObjections } from './resolved-objections.ts';
 
 /** The output names up to NAMES_MAX fences in one line, and lists up to LINES_MAX members. It only counts the rest. */
 const NAMES_MAX = 3;
@@ -25,7 +26,8 @@ export function sayRing(stage: string, rows: readonly Fields[]): number {
     from === now ? `already at ${textOf(now)}` : `${textOf(from)} -> ${textOf(now)}`,
   );
   const said = [...ways].map(([way, ours]) => `${ring}: ${way}, ${ours.length} of ${rows.length} fences on this node`);
-  print([...said.map((line) => toned('good', line)), ...namedMembers('cuts off', went), ...restartWarnings(went)]);
+  const cutOff = namedMembers('cuts off', withoutResolvedObjections(went));
+  print([...said.map((line) => toned('good', line)), ...cutOff, ...restartWarnings(went)]);
   if (refused.length === 0) return EXIT.ok;
   const reasons = groupBy(refused, reasonOf);
   throw new Refusal([
