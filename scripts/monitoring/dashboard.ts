@@ -99,7 +99,7 @@ const SIGNALS: readonly Panel[] = SIGNAL_NAMES.map((signal) =>
 
 const NOW: readonly Panel[] = [
   question({
-    title: 'Is my ring isolated?',
+    title: 'Is my ring healthy?',
     description:
       'The worst status that any fence of the ring reports. "No merge seen": no member is known or suspected to be foreign, but some are not confirmed as yours, so a merge is still possible. "Unknown": a fence runs an older release, or all apps are down. See the Findings panel for the cause, and `ringfence status` for the affected members.',
     legend: THE_RING,
@@ -283,7 +283,7 @@ function variable(name: string, label: string, ...matchers: readonly string[]): 
 export const DASHBOARD: Dashboard = {
   uid: 'ringfence',
   title: 'Ringfence',
-  description: 'Is my ring isolated, whose traffic is rejected, and is it safe to advance to the next stage?',
+  description: 'Is my ring healthy, whose traffic is rejected, and is it safe to advance to the next stage?',
   tags: ['ringfence', 'memberlist'],
   schemaVersion: 39,
   time: { from: 'now-1h', to: 'now' },

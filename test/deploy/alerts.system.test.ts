@@ -32,7 +32,7 @@ interface Case extends Scene {
   readonly shows?: Readonly<Record<string, string | number>>;
 }
 
-const OWN = 'Is my ring isolated?';
+const OWN = 'Is my ring healthy?';
 const SAFE = 'Is it safe to advance?';
 const REASONS = 'Rejected traffic by reason';
 const TEMPO = { ring: 'tempo' } as const;

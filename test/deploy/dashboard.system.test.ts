@@ -79,7 +79,7 @@ t.test('the quick start in Prometheus', { skip }, async (t) => {
 
   t.test('the top row tells the story', async (t) => {
     for (const [title, text] of [
-      ['Is my ring isolated?', 'Yes'],
+      ['Is my ring healthy?', 'Yes'],
       ['Is it safe to advance?', 'Done: at enforce'],
     ] as const) {
       const { expr, texts } = panelOf(title);

@@ -54,7 +54,7 @@ const OUTCOMES: Readonly<Record<Verdict, { readonly words: string; readonly tone
   shared_label: { words: 'SHARED LABEL', tone: 'warn', exit: 3 },
   unknown: { words: 'UNKNOWN', tone: 'warn', exit: 4 },
   no_gossip: { words: 'no gossip', tone: 'dim', exit: EXIT.ok },
-  well: { words: 'gossip ok', tone: 'good', exit: EXIT.ok },
+  well: { words: 'healthy', tone: 'good', exit: EXIT.ok },
 };
 
 const FIT_SENTENCES: Readonly<Record<GatewayFit['fit'], string>> = {

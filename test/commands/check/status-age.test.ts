@@ -38,7 +38,7 @@ t.test('a GossipRing without a working leader is not trusted', async (t) => {
     matches(t, report.rings, [
       { verdict: 'unknown', stage: null, signals: [], findings: [{ code: 'sources_stale', text }] },
     ]);
-    lacks(t, printed(report), /fenced at|gossip ok/);
+    lacks(t, printed(report), /fenced at|^healthy/m);
   }
 });
 

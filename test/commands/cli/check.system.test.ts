@@ -82,13 +82,13 @@ t.test('findings first, a line for each ring, and then the command', async (t) =
     stdout,
     `2 of 3 rings in prod need attention.
 
-MERGED     b.default  1 member
+MERGED   b.default  1 member
   - It has merged with c.default, and lists 1 foreign member: c-0-0a1b2c3d at ${c[0].self.Addr}:7946.
   - The cluster label is missing on all of its members, so any other unlabelled ring can merge with this one.
-MERGED     c.default  1 member
+MERGED   c.default  1 member
   - It has merged with b.default, and lists 1 foreign member: b-0-0a1b2c3d at ${b[0].self.Addr}:7946.
   - The cluster label is missing on all of its members, so any other unlabelled ring can merge with this one.
-gossip ok  a.default  2 members, label 'a?[2J'
+healthy  a.default  2 members, label 'a?[2J'
 
 Only gossip and hash rings were checked, not whether the apps work.
 Blocked gossip ports cannot be ruled out in a.default. To detect blocked ports, the check needs to read the ring's GossipRing, and gateways must fence every member.

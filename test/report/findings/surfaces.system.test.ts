@@ -243,7 +243,7 @@ const PANEL = {
 };
 
 t.test('the alerts and the dashboard, by promtool', { skip: requireTools(['promtool']) }, async (t) => {
-  const { expr, texts } = panelOf('Is my ring isolated?');
+  const { expr, texts } = panelOf('Is my ring healthy?');
   t.ok(scraped.size > 100, `${scraped.size} rings`);
   const tests = [...scraped].map(([name, { pages, codes }]) => {
     const alerted = codes.filter((code) => code !== 'merge_suspected' || !codes.includes('merged'));
