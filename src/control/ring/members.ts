@@ -46,7 +46,7 @@ export function classifiedMembers(fence: FenceState, addresses = new MemberAddre
       ownershipOf(isFormer ? { ...member, isFormer } : member, directEvidence),
       addresses,
     );
-    const { belongs, evidence } = belongingOf(ownership);
+    const { belongs, evidence } = belongingOf(ownership, member.labelState);
     return { member, directEvidence, ownership, belongs, evidence };
   });
 }

@@ -1,4 +1,5 @@
 /** The findings about a process as a whole, and the functions that collect all findings of a ring. */
+import { isPresent } from '../../control/ring/members.ts';
 import type { RingReport } from '../../control/ring/report.ts';
 import type { Ring } from '../../control/ring/ring.ts';
 import type { Rings } from '../../control/ring/rings.ts';
@@ -9,7 +10,7 @@ import { partitionFindings } from './of-partitions.ts';
 import { unfencedPortFindings } from './of-ports.ts';
 import { refusedReleases } from './of-releases.ts';
 import { gossipFindings } from './of-ring.ts';
-import { readingOf } from './reading.ts';
+import { type RingReading, readingOf } from './reading.ts';
 import { assessHealth, type RingHealth } from './signals/assess.ts';
 
 export interface FindingSources extends FenceSurroundings {
@@ -45,9 +46,23 @@ export function ringHealth(ring: Pick<Ring, 'fences'>, report: RingReport, sourc
     ...partitionFindings(reading),
     ...refusedReleases(reading),
     ...unfencedPortFindings(reading.unfencedPorts()),
-    ...fencesFindings(ring.fences, report.marks, sources),
+    ...withoutForeignSenders(fencesFindings(ring.fences, report.marks, sources), reading),
   ]);
   return assessHealth(reading, withoutHidden(detected));
+}
+
+/**
+ * One fence may know that a member is foreign, while another still reports it as a possible member that is being
+ * rejected. The ring's findings follow the fence that knows.
+ */
+function withoutForeignSenders(findings: readonly Finding[], { members }: RingReading): Finding[] {
+  const foreign = new Set<string | undefined>(
+    members.flatMap(({ member, belongs }) => (belongs === 'foreign' ? member.address : [])),
+  );
+  for (const { member, belongs } of members.filter(isPresent)) {
+    if (belongs !== 'foreign') foreign.delete(member.address);
+  }
+  return findings.filter(({ code, subject }) => code !== 'kept_out' || !foreign.has(subject));
 }
 
 /**

@@ -1110,12 +1110,12 @@ const ROWS = {
   kept_out: {
     explains: ['harm'],
     level: 'warning',
-    summary: 'An address on the allowlist sends unlabelled gossip, which enforce rejects.',
+    summary: 'A possible member sends unlabelled gossip, which enforce rejects.',
     remedy: 'If the sender is one of your members, give it a fence at stage label or higher.',
     title: 'UNLABELLED GOSSIP REJECTED',
     say: ({ who, frames, spanMs, more }: { who: string; frames: number; spanMs: number; more: number }) =>
       sentences(
-        `${who} is on the allowlist, but sent ${trafficText(frames)} without the cluster label in the last ${spanText(spanMs)}. It may have no fence, a fence below stage label, or gossip that bypasses its fence.`,
+        `${who} sent ${trafficText(frames)} without the cluster label in the last ${spanText(spanMs)}. It may have no fence, a fence below stage label, or gossip that bypasses its fence.`,
         more > 0 && `The same applies to ${some(more, 'more address', 'more addresses')}.`,
       ),
   },
@@ -1155,7 +1155,7 @@ const ROWS = {
     say: (stage: Stage) =>
       stage === 'observe'
         ? "observe allows all gossip, even with another cluster's label."
-        : `stage ${stage} allows unlabelled gossip from any address on the allowlist. Only enforce rejects it.`,
+        : `stage ${stage} allows unlabelled gossip from any allowed address. Only enforce rejects it.`,
   },
   half_labelled: {
     level: 'warning',
@@ -1275,7 +1275,7 @@ const ROWS = {
   replies_unlabelled: {
     level: 'note',
     say: () =>
-      'Only the allowlist protects the connections that the app opens. The fence cannot check the cluster label of a TCP reply, because replies carry none. A foreign member replies to anyone if it skips label verification.',
+      'Only an allowlist can protect the connections that the app opens. The fence cannot check the cluster label of a TCP reply, because replies carry none. A foreign member replies to anyone if it skips label verification.',
   },
   kernel_path_closed: {
     level: 'note',

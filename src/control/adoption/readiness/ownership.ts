@@ -12,7 +12,7 @@
  */
 
 import { instanceIds } from '../../../core/gossip/gossip.ts';
-import { type GossipSigns, isAliveOrSuspect } from '../../../core/gossip/members.ts';
+import { type GossipSigns, isAliveOrSuspect, type MemberView } from '../../../core/gossip/members.ts';
 import type { Outside } from '../../../core/policy/admission.ts';
 import { escapeBytes } from '../../../core/protocol/codec/text.ts';
 import type { Evidence } from './evidence.ts';
@@ -136,6 +136,7 @@ const SENTENCES = {
   app: "It is this fence's own app.",
   fence: 'Its fence belongs to this ring.',
   label: "It recently sent this ring's cluster label.",
+  earlierLabel: "It sent this ring's cluster label earlier, but the latest gossip from its address did not have it.",
   pod: "It has the name and the address of another ring's pod.",
   former: 'It was a member of this ring, but its address is no longer in DNS or the pod list.',
   address: 'Its address is not on the allowlist.',
@@ -149,11 +150,16 @@ const SENTENCES = {
 /**
  * Converts a classification for the API and the metrics. `belongs` is `foreign` only if the member's cluster label or
  * its fence proves that it is foreign. Those are the kinds of proof that make Ringfence report merged rings.
+ *
+ * A cluster label proves ownership for `memory.window`, whereas reports show the label of the member's latest frame
+ * (`latestLabel`) beside this sentence. So the sentence says if the two differ.
  */
-export function belongingOf(ownership: Ownership): Belonging {
+export function belongingOf(ownership: Ownership, latestLabel?: MemberView['labelState']): Belonging {
   switch (ownership.is) {
-    case 'own':
-      return { belongs: 'own', evidence: SENTENCES[ownership.by] };
+    case 'own': {
+      const hasStopped = ownership.by === 'label' && (latestLabel === 'none' || latestLabel === 'foreign');
+      return { belongs: 'own', evidence: SENTENCES[hasStopped ? 'earlierLabel' : ownership.by] };
+    }
     case 'foreign': {
       if (ownership.by === 'pod') return { belongs: 'unknown', evidence: SENTENCES.pod };
       const how = ownership.by === 'fence' ? 'Its fence belongs to' : 'It appeared in gossip labelled';

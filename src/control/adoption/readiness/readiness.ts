@@ -442,8 +442,9 @@ function upNotes(
       return row.quarantined ? [`${whoText(row)} is quarantined as a foreign member: advancing cuts it off`] : [];
     }
     const stays = to === 'accept' && row.admitted && row.unlabelled !== undefined;
+    const why = situation.hasRules ? 'its address is on the allowlist' : 'no allowlist is configured';
     const what = stays
-      ? 'its address is on the allowlist, so its unlabelled gossip is allowed until the ring reaches the label stage'
+      ? `${why}, so its unlabelled gossip is allowed until the ring reaches the label stage`
       : 'advancing cuts it off, as intended';
     return [`foreign member ${whoText(row)} (${quotedLabel(row.foreignLabel)}): ${what}`];
   });

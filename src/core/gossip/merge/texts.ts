@@ -53,7 +53,7 @@ export function warningText(warning: MergeWarning): string {
   if (kind === 'member') {
     const { broughtBy } = warning;
     const how = `; it was introduced by ${broughtBy && peerText(broughtBy)}, whose member list contained none of your members`;
-    return `${who} is a member of this ring, but ${why}${broughtBy === undefined ? '' : how}`;
+    return `${who} is in this ring's member list, but ${why}${broughtBy === undefined ? '' : how}`;
   }
   const end = leaving
     ? 'Quarantine removes the instance within minutes of its last heartbeat'

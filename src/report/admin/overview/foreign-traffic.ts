@@ -6,6 +6,7 @@
 import type { Clock } from '../../../base/process/clock.ts';
 import { groups } from '../../../base/process/group-by.ts';
 import { trafficText } from '../../../control/adoption/readiness/texts.ts';
+import { type ClassifiedMember, isBehindOtherFence, isPresent } from '../../../control/ring/members.ts';
 import {
   FOREIGN_TRAFFIC_WINDOW_MS,
   isForeignTraffic,
@@ -14,7 +15,7 @@ import {
 import { isAliveOrSuspect } from '../../../core/gossip/members.ts';
 import { escapeBytes } from '../../../core/protocol/codec/text.ts';
 import type { RingReading } from '../../findings/reading.ts';
-import { foreignMembersIn } from '../../findings/reading.ts';
+import { foreignMembersIn, suspectedMemberNames } from '../../findings/reading.ts';
 import {
   andList,
   bounded,
@@ -43,12 +44,8 @@ interface Cluster extends Total {
 }
 
 export function foreignTrafficOf(ring: RingReading): Pick<RingOverview, 'knocks' | 'outsiders' | 'outsideClusters'> {
-  // Maps each alive member's address to its foreign label, or to an empty string if it is not foreign.
-  const inside = new Map(
-    ring.members
-      .filter(({ member }) => isAliveOrSuspect(member))
-      .map(({ member: { address, foreignLabel } }) => [address, foreignLabel ? escapeBytes(foreignLabel) : '']),
-  );
+  const alive = ring.members.filter(({ member }) => isAliveOrSuspect(member));
+  const inside = new Map(alive.map((one) => [one.member.address, otherRingOf(one, ring)]));
   const knockers = joinKnockers(ring, inside);
   const isInside = ({ address, label }: RejectedSender) => inside.get(address) === label;
   const isMember = (knocker: RejectedSender) => knocker.label === '' && isInside(knocker);
@@ -66,6 +63,12 @@ export function foreignTrafficOf(ring: RingReading): Pick<RingOverview, 'knocks'
       members: row.members,
     })),
   };
+}
+
+/** Returns the label or name of the ring that a foreign member belongs to, and an empty string for other members. */
+function otherRingOf({ member, ownership }: ClassifiedMember, { otherRingAt }: RingReading): string {
+  if (member.foreignLabel) return escapeBytes(member.foreignLabel);
+  return ownership.is === 'foreign' ? (otherRingAt(member.address) ?? '') : '';
 }
 
 function showTotal({ label, rejected, letIn, lastMs }: RejectedSender | Cluster, clock: Clock) {
@@ -111,9 +114,8 @@ function answerOf(ring: RingReading, outside: readonly Cluster[], members: reado
   const isObserving = ring.lowest.stage === 'observe';
   const isLetIn = letIn > 0 && (rejected === 0 || isObserving);
   const outcome = isLetIn ? 'allowed' : 'rejected';
-  const inRing = members.length === 0 ? [] : [`${some(members.length, 'member')} of this ring`];
   const labels = outside.map(({ label }) => label).filter((label) => label !== '');
-  const who = andList([...outsidersText(outside), ...inRing]);
+  const who = andList([...outsidersText(outside), ...membersText(ring, members)]);
   const name = labels.length > 0 ? nameList(labels) : who;
   const atLeast = ring.fences.every(({ foreignTraffic }) => foreignTraffic.isComplete) ? '' : 'at least ';
   const traffic = `${atLeast}${trafficText(rejected + letIn, figure)} from ${who} ${periodOf(ring)}`;
@@ -128,6 +130,34 @@ function answerOf(ring: RingReading, outside: readonly Cluster[], members: reado
     text: letIn === 0 ? `Rejected ${traffic}.` : allowed,
     short: `${name}, ${outcome}`,
   };
+}
+
+/** A merge puts foreign members into the member list too, so only confirmed members are said to be of this ring. */
+function membersText({ members }: RingReading, senders: readonly RejectedSender[]): string[] {
+  const confirmed = members.filter(({ member, belongs }) => belongs === 'own' && isAliveOrSuspect(member));
+  const addresses = new Set(confirmed.map(({ member }) => member.address));
+  const own = senders.filter(({ address }) => addresses.has(address)).length;
+  const unconfirmed = senders.length - own;
+  return [
+    ...(own === 0 ? [] : [`${some(own, 'member')} of this ring`]),
+    ...(unconfirmed === 0 ? [] : [some(unconfirmed, 'unconfirmed member')]),
+  ];
+}
+
+/**
+ * Whether the ring has members that may be foreign. Their unlabelled gossip can pass as the ring's own, so a count of
+ * zero does not show that there is no foreign traffic.
+ */
+function hasDoubtfulMembers(ring: RingReading): boolean {
+  const suspected = new Set(suspectedMemberNames(ring));
+  const hasAllowlist = ring.lowest.admission.hasRules;
+  // At `enforce`, unlabelled gossip is rejected and counted, whoever sends it.
+  const allowsAnyone = !hasAllowlist && ring.lowest.stage !== 'enforce';
+  return ring.members.filter(isPresent).some((one) => {
+    const { is } = one.ownership;
+    if (is === 'foreign' || is === 'outside' || (is === 'unknown' && allowsAnyone)) return true;
+    return suspected.has(one.member.name) || ring.disputed.has(one) || isBehindOtherFence(one);
+  });
 }
 
 function nobody(ring: RingReading): ForeignTraffic {
@@ -153,11 +183,15 @@ function nobody(ring: RingReading): ForeignTraffic {
   const dialled = others
     .filter(({ reason }) => reason === 'peer_not_admitted' || reason === 'peer_foreign')
     .map(({ peer: { address } }) => ring.otherRingAt(address) ?? address);
-  const text = sentences(
-    `No unexpected senders ${periodOf(ring)}.`,
+  const details = sentences(
     dialled.length > 0 && `Gossip from this ring to ${nameList(dialled.sort())} was blocked.`,
     others.length > dialled.length && 'Some traffic was rejected for other reasons.',
   );
+  if (hasDoubtfulMembers(ring)) {
+    const text = sentences('Some members may be foreign, and their gossip may look like that of this ring.', details);
+    return { kind: 'none', head: 'Foreign traffic cannot be ruled out', text, short: 'Unknown' };
+  }
+  const text = sentences(`No unexpected senders ${periodOf(ring)}.`, details);
   return { kind: 'none', head: 'No unexpected senders', text, short: 'None' };
 }
 

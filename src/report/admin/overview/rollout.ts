@@ -31,6 +31,8 @@ const DOES: Readonly<Record<Stage, string>> = {
   enforce: 'Rejects all gossip without the cluster label.',
 };
 
+const ACCEPT_WITHOUT_ALLOWLIST = "Rejects gossip that has another cluster's label.";
+
 /** The facts about the process that determine the flags of a suggested command. */
 export interface CommandTarget {
   /** Where the admin API listens. */
@@ -52,13 +54,14 @@ export function rolloutOf(ring: RingReading, step: StepOverCluster | undefined, 
   };
 }
 
-function stagesOf({ fences, members }: RingReading): Rung[] {
+function stagesOf({ fences, members, lowest }: RingReading): Rung[] {
   const local = new Set(fences.map(({ app }) => app));
   const others = members
     .filter(({ member }) => isAliveOrSuspect(member) && !local.has(member.name))
     .flatMap(({ directEvidence }) => currentStageOf(directEvidence?.fence) ?? []);
   const all = [...fences.map(({ stage }) => stage), ...others];
-  return STAGES.map((stage) => ({ stage, does: DOES[stage], fences: all.filter((one) => one === stage).length }));
+  const does = lowest.admission.hasRules ? DOES : { ...DOES, accept: ACCEPT_WITHOUT_ALLOWLIST };
+  return STAGES.map((stage) => ({ stage, does: does[stage], fences: all.filter((one) => one === stage).length }));
 }
 
 function topAdvice({ lowest: { stage, config, isIdle } }: RingReading): Advice {

@@ -2,8 +2,8 @@
 import { ABSENT_AFTER_MS, BRIEF_RETURN_MS } from '../../../control/health/absent-members.ts';
 import type { AffectedPeer } from '../../../control/health/affected-peer.ts';
 import { isPresent } from '../../../control/ring/members.ts';
-import { possiblyForeignNames, type RingReading } from '../reading.ts';
-import { nameList } from '../words.ts';
+import { possiblyForeignNames, type RingReading, whoAt } from '../reading.ts';
+import { nameList, sentences } from '../words.ts';
 import { activeFences, describePeers, GOOD, seenBy, whyGossipUnread } from './observations.ts';
 import type { Measurement } from './signal.ts';
 
@@ -23,12 +23,8 @@ export function measureMembers(reading: RingReading): Measurement {
   if (whyUnread !== undefined) return { state: 'not_measured', text: whyUnread };
   if (activeFences(reading).length === 0)
     return { state: 'unknown', text: 'The app is not listening on its gossip port, so its member table is not known.' };
-  const foreign = foreignMembers(reading);
-  if (foreign.length > 0) {
-    const described = describePeers(reading, foreign);
-    const text = `The ring has members that are foreign or not on the allowlist: ${nameList(described.peers)}.`;
-    return { state: 'bad', text, ...described };
-  }
+  const unwanted = measureUnwantedMembers(reading);
+  if (unwanted !== undefined) return unwanted;
   // `reading.missing` is newer than the last scan, and omits the members that advertise another address.
   const missing = new Set(reading.missing.map(({ address }) => address));
   const absent = seenBy(reading, ({ absent }) => absent).filter(({ address }) => missing.has(address));
@@ -49,11 +45,11 @@ function measureUnlistedFailures(reading: RingReading): Measurement | undefined 
   const foreign = possiblyForeignNames(reading);
   const present = reading.members.filter(isPresent).map(({ member }) => member);
   const taken = new Set(present.map(({ address }) => address));
-  const failed = reading.members.flatMap(({ member, directEvidence }) => {
+  const failed = reading.members.flatMap(({ member, ownership, directEvidence }) => {
     const { name, address, state, firstSeenMs, stateSinceMs: sinceMs } = member;
     if (state !== 'dead' || reading.nowMs - sinceMs >= FAILURE_UNEXPLAINED_MS) return [];
     // A member that has sent our cluster label was ours, even if its address sends another label now.
-    const wasForeign = foreign.has(name) && !directEvidence?.ownMs;
+    const wasForeign = (foreign.has(name) || ownership.isMisnamed) && !directEvidence?.ownMs;
     const isOurs = member.lastHeardMs !== undefined && !wasForeign && reading.lowest.admission.admits(address);
     return isOurs && !taken.has(address) ? { name, address, firstSeenMs, sinceMs } : [];
   });
@@ -80,17 +76,27 @@ function measureReturns(reading: RingReading): Measurement {
  * Two rings without cluster labels or fences give no proof of a merge. So a member also counts if it has stayed off the
  * allowlist for longer than DNS or the API server takes to list a new one, and nothing shows that it is ours.
  */
-function foreignMembers({ members, warnings, nowMs }: RingReading): readonly AffectedPeer[] {
-  const unlisted = new Set(
+function measureUnwantedMembers(reading: RingReading): Measurement | undefined {
+  const { members, warnings, nowMs } = reading;
+  const warned = new Set(
     warnings.flatMap(({ kind, name, sinceMs }) =>
       kind === 'member' && nowMs - sinceMs >= ABSENT_AFTER_MS ? name : [],
     ),
   );
-  return members.filter(isPresent).flatMap(({ member, ownership, directEvidence }) => {
+  const foreign: AffectedPeer[] = [];
+  const unlisted: AffectedPeer[] = [];
+  for (const { member, ownership, directEvidence } of members.filter(isPresent)) {
+    const peer = { name: member.name, address: member.address, sinceMs: member.firstSeenMs };
     const seemsOurs = member.app || directEvidence?.hasRecentOwnLabel || directEvidence?.fence?.outcome === 'fence';
-    const isForeign = ownership.is === 'foreign' || (unlisted.has(member.name) && !seemsOurs);
-    return isForeign ? { name: member.name, address: member.address, sinceMs: member.firstSeenMs } : [];
-  });
+    if (ownership.is === 'foreign') foreign.push(peer);
+    else if (warned.has(member.name) && !seemsOurs) unlisted.push(peer);
+  }
+  if (foreign.length + unlisted.length === 0) return undefined;
+  const text = sentences(
+    foreign.length > 0 && `The ring has foreign members: ${nameList(whoAt(reading, foreign))}.`,
+    unlisted.length > 0 && `The ring has members that are not on the allowlist: ${nameList(whoAt(reading, unlisted))}.`,
+  );
+  return { state: 'bad', text, ...describePeers(reading, [...foreign, ...unlisted]) };
 }
 
 export function measureStability(reading: RingReading): Measurement {

@@ -121,7 +121,8 @@ const PEER_COLUMNS: readonly Column<PeerRow>[] = [
   { title: 'Address', text: ({ address }) => address, isName: true },
   { title: 'Name', text: ({ name }) => name ?? '', isName: true },
   { title: 'Cluster label', text: ({ labelState }) => labelWords(labelState) },
-  { title: 'Allowlist', text: ({ admitted }) => (admitted ? 'allowed' : 'not listed') },
+  // `admitted` is also true without an allowlist. The column is then empty, and the table omits it.
+  { title: 'Allowlist', text: ({ admitted }) => (admitted ? '' : 'not listed') },
   heardColumn(({ heard }) => heard),
 ];
 

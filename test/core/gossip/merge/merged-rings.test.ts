@@ -232,7 +232,7 @@ t.test('warnings name the rule that is broken', async (t) => {
   const ring = mergedRing();
   t.strictSame(ring.warnings(START_MS + 5_000), [], 'not before the grace');
   t.strictSame(ring.warnings(START_MS + 60_000).map(warningText), [
-    'b\\x07\\x221 at 10.0.0.9 is a member of this ring, but its address is not in admit.cidrs',
+    "b\\x07\\x221 at 10.0.0.9 is in this ring's member list, but its address is not in admit.cidrs",
   ]);
   for (const [rules, said] of [
     [{ cidrs: [], names: [], dns: ['10.0.0.1'] }, /, but its address is not in admit\.dns$/],
