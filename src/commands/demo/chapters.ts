@@ -12,6 +12,7 @@ export interface Chapters {
   add(text: string, command?: string): void;
   /** Adds the final chapter. */
   end(text: string, command?: string): void;
+  setRepairs(repairs: NonNullable<Story['repairs']>): void;
   story(): Story;
 }
 
@@ -25,6 +26,9 @@ export function createChapters(): Chapters {
   return {
     add: (text, command) => add(text, false, command),
     end: (text, command) => add(text, true, command),
+    setRepairs(repairs) {
+      story = { ...story, repairs };
+    },
     story: () => story,
   };
 }

@@ -99,6 +99,8 @@ async function playWithFences(
   const { narrator, chapters, signal } = setting;
   const fences = await openDemoFences(specs, options.adminPort, narrator, chapters.story);
   const pods = createPods(specs, fences.connect);
+  const enforceCommand = (ring: string) => enforceCommandLine(fences.url, ring);
+  chapters.setRepairs(Object.fromEntries(specs.map(({ cluster }) => [cluster, enforceCommand(cluster)])));
   try {
     narrator.print('Two simulated Tempo clusters are gossiping on this machine. Each member has a');
     narrator.print('real fence, which adds the cluster label and rejects gossip from other rings.');
@@ -110,7 +112,7 @@ async function playWithFences(
     const play = { pods, ...setting };
     const story = playOpening(play).then(() =>
       options.merges
-        ? playMerge(play, fences, (ring) => enforceCommandLine(fences.url, ring))
+        ? playMerge(play, fences, enforceCommand)
         : playFenced(play, fences, `${demoCommandLine()} --merge`),
     );
     return await Promise.race([story, aborted(signal)]);

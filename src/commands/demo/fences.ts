@@ -49,8 +49,11 @@ export async function openDemoFences(
   // Silences the fences once they are forced to `observe`, because each would warn about every member and flood the
   // output.
   let isQuiet = false;
+  const tell = tellFirst(pods, narrator);
   const sink: FenceSink = {
-    rejection: tellFirst(pods, narrator),
+    rejection: (fence, rejection) => {
+      if (!isQuiet) tell(fence, rejection);
+    },
     fault: () => undefined,
     findings: () => undefined,
     absence: () => undefined,
@@ -139,6 +142,8 @@ function configOf({ name, cluster, endpoint }: PodSpec): FenceConfig & { readonl
         cluster,
         listen: formatEndpoint(endpoint),
         app: { address: formatEndpoint(app), transport: 'native' },
+        // Without an allowlist, the reports would advise adding one to a file that the demo does not have.
+        admit: { names: [name.replace(/\d+$/, '*')] },
         limits,
       },
     ],

@@ -23,7 +23,8 @@ export function Rings({ overview, isLive }: { readonly overview: Overview; reado
   // The text that describes a ring's status (`verdict.text`) includes the summary of foreign traffic. Show that summary
   // only once. If the banner does not show it, it gets its own section.
   const trafficSummary = shown.knocks.text;
-  const hasDemoCommand = story?.ended === false && story.steps.at(-1)?.command !== undefined;
+  const demoCommand = story?.ended === false ? story.steps.at(-1)?.command : undefined;
+  const hasDemoCommand = demoCommand !== undefined;
   return (
     <>
       {rings.length > 1 && <RingTable rings={rings} shown={shown} hasDemoCommand={hasDemoCommand} onChoose={choose} />}
@@ -40,7 +41,7 @@ export function Rings({ overview, isLive }: { readonly overview: Overview; reado
           takesToken={takesToken}
           isLive={isLive}
           isTrafficInBanner={isLive && overview.verdict.text.includes(trafficSummary)}
-          hasDemoCommand={hasDemoCommand}
+          demoCommand={demoCommand}
         />
       </div>
     </>

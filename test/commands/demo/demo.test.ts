@@ -121,11 +121,22 @@ t.test(
     const runCommandFor = async (ring: string) => {
       const [, command = ''] = await show.line(new RegExp(`ringfence (stage .*${ring}.*)`));
       const words = command.split(' ');
-      const { code, stderr } = await start(words, { RINGFENCE_TOKEN: 'token-of-a-real-cluster' }).finished;
+      const { code, stdout, stderr } = await start(words, { RINGFENCE_TOKEN: 'token-of-a-real-cluster' }).finished;
+      lacks(t, stdout, new RegExp(`cuts off: ${ring.replace('tempo-', '')}-`), 'it cuts off no member of that ring');
       t.strictSame({ code, stderr }, { code: 0, stderr: '' }, command);
     };
     await show.line(/tempo-blue HAS FOREIGN MEMBERS/);
     lacks(t, show.text, '--ring tempo-green', 'one command at a time');
+    // At this speed, the fences may only suspect the merge.
+    const merged = await eventually('the merge in the overview', async () => {
+      const rings = (await overview()).rings.filter(({ merge }) => merge !== null);
+      return rings.length > 0 ? rings : undefined;
+    });
+    for (const { id, merge } of merged) {
+      matches(t, merge?.remedy.steps, [{ code: new RegExp(`stage enforce --ring ${id} --force --admin ${url}$`) }], id);
+    }
+    const advice = JSON.stringify(merged.map(({ verdict, merge, notes }) => [verdict, merge, notes]));
+    lacks(t, advice, /configure an allowlist|the configuration|quarantine: true/i, 'there is no file to edit');
     const withExplicitToken = ['stage', 'accept', '--ring', 'tempo-blue', '--token', 'typed', '--admin', `${url}`];
     matches(t, await start(withExplicitToken).finished, { code: 1, stderr: /no write token is configured/ });
     await runCommandFor('tempo-blue');

@@ -106,3 +106,11 @@ async function keepPicture(page: Page, name: string): Promise<void> {
   if (SCREENSHOTS)
     await page.screenshot({ path: join(SCREENSHOTS, `${name}.png`), fullPage: true, clip, caret: 'initial' });
 }
+
+/** With SCREENSHOTS=FOLDER, saves what is visible without scrolling. */
+export async function keepFirstScreen(page: Page, name: string): Promise<void> {
+  const { SCREENSHOTS } = process.env;
+  if (!SCREENSHOTS) return;
+  await page.mouse.move(0, 0);
+  await page.screenshot({ path: join(SCREENSHOTS, `${name}.png`), caret: 'initial' });
+}

@@ -22,7 +22,7 @@ import { fedFence } from '../admin/overview/fed-fence.ts';
 import { fenceOf as addressScene } from '../findings/address-scenes.ts';
 import { overNodes, troubledFence } from '../findings/scenes.ts';
 import { fenceWithSymptoms } from '../findings/symptoms.ts';
-import { DESKTOP, launch, type Visit, visit } from './browser.ts';
+import { DESKTOP, keepFirstScreen, launch, type Visit, visit } from './browser.ts';
 import { membersOf, proxyTo, runFences, TOKEN } from './fences.ts';
 
 const SIZE_MAX_BYTES = 60_000;
@@ -59,15 +59,20 @@ t.test('the demo tells its story, and a merge shows as it happens', { skip }, as
   const rowsOf = (selector: string) =>
     page.evaluate(`new Set([...document.querySelectorAll('${selector}')].map((one) => one.offsetTop)).size`);
   t.strictSame([await rowsOf('.story li'), await rowsOf('.story code span')], [1, 1], 'steps and command: a row each');
-  matches(t, await commands(), [/stage enforce --ring tempo-blue/], "the demo's command is the only one");
+  await sees('#remedy code', '--force');
+  matches(t, [...new Set(await commands())], [/stage enforce --ring tempo-blue/], "the demo's command is the only one");
   await audit('demo-merged');
+  await page.click('.story summary');
+  // This screenshot is docs/page.png.
+  await keepFirstScreen(page, 'readme');
+  await page.click('.story summary');
 
   await start(['stage', 'enforce', '--ring', 'tempo-blue', '--force', '--admin', url]).finished;
   await sees('.story .command', 'tempo-green');
   await sees('#members h2', /^Members 3, and \d dead or left$/);
   await page.click('.rings td:text("observe")');
   await sees('.ring-head h2', /tempo-green is healthy/);
-  matches(t, await commands(), [/stage enforce --ring tempo-green/]);
+  matches(t, [...new Set(await commands())], [/stage enforce --ring tempo-green/]);
   t.equal(await page.getByText('Next action').count(), 0, 'the table does not compete with that command');
   // Blue's fences check on the members that they lost. Unlike an app's pings, theirs name no sender.
   await page
@@ -82,14 +87,16 @@ t.test('the demo tells its story, and a merge shows as it happens', { skip }, as
 t.test('a merge offers one command at a time', { skip }, async (t) => {
   const state = processOf(troubledFence('observe', ['merged']));
   const { page, sees, commands, occurrences, audit } = await open(t, await serve(t, state));
-  await sees('#remedy', 'advance every fence to accept');
+  await sees('#remedy code', 'quarantine: true');
   matches(t, await commands(), [/quarantine: true/]);
+  t.equal(await page.locator('#remedy :is(li, p):visible').count(), 1, 'the rest of the repair is collapsed');
   t.equal(await occurrences('Safe to advance'), 0);
   t.equal(await occurrences('joined from'), 0, 'the banner is not repeated');
   await audit('merge');
-  await page.locator('#remedy li', { hasText: 'advance every fence' }).getByText('Show how').press('Enter');
+  await page.getByText('Then finish the repair: 3 more steps').press('Enter');
   await sees('#remedy code', 'ringfence stage accept');
-  matches(t, await commands(), [/^ringfence stage accept/]);
+  matches(t, await commands(), [/quarantine: true/, /^ringfence stage accept/]);
+  await audit('merge-expanded');
 });
 
 t.test('the table of rings has column heads and a next action for each ring', { skip }, async (t) => {

@@ -72,7 +72,7 @@ export interface Bounded<Row> {
 
 export type StageName = 'observe' | 'accept' | 'label' | 'enforce';
 
-/** The answer to one of the user's main questions, such as whether the ring is isolated. */
+/** The answer to one of the user's main questions, such as whether the ring is healthy. */
 export interface Answer<Kind extends string> {
   readonly kind: Kind;
   /** A heading without a full stop, such as "Gossip in tempo.prod is healthy and protected". */
@@ -84,7 +84,7 @@ export interface Answer<Kind extends string> {
 }
 
 /**
- * Whether the ring is isolated:
+ * Whether the ring is healthy:
  * - `own`: every alive member is confirmed to belong to this ring, and no expected member is missing. Every hash ring
  *   instance belongs to one of these members.
  * - `no_merge_seen`: no member looks foreign, but `own` is not confirmed yet, for example just after a start.
@@ -493,4 +493,6 @@ export interface Story {
   readonly steps: readonly { readonly at: Time; readonly text: string; readonly command?: string }[];
   /** Whether the demo has finished. */
   readonly ended: boolean;
+  /** The command that repairs a merge, by ring ID. The demo has no configuration file to edit. */
+  readonly repairs?: Readonly<Record<string, string>>;
 }

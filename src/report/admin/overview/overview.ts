@@ -18,6 +18,7 @@ import {
   stepOverCluster,
   verdictOverCluster,
 } from './cluster.ts';
+import { withDemoRepair } from './demo-repair.ts';
 import { aboutAbsences, aboutGateway, factsOf } from './fences.ts';
 import { aboutFindings } from './findings.ts';
 import { foreignTrafficOf } from './foreign-traffic.ts';
@@ -51,8 +52,9 @@ export async function overviewOf(
   for (const ring of local) {
     const report = await ring.report();
     // The ring's last fence may have been removed while the report was being built.
-    if (report !== undefined && ring.fences.length > 0)
-      rings.push(ringOverview(readingOf(report, state.gateway), ring.fences, state, target, rowsMax));
+    if (report === undefined || ring.fences.length === 0) continue;
+    const shown = ringOverview(readingOf(report, state.gateway), ring.fences, state, target, rowsMax);
+    rings.push(withDemoRepair(shown, story));
   }
   const cluster = state.gateway?.cluster();
   const gateway =

@@ -1,7 +1,7 @@
 /** Shows a merge: how to fix it, and how the foreign members joined. */
 import type { VNode } from 'preact';
-import { useState } from 'preact/hooks';
-import type { Arrival, Merge } from '../../admin/overview/model.ts';
+import type { Arrival, Merge, RemedyStep } from '../../admin/overview/model.ts';
+import { count } from '../format.ts';
 import { Command } from '../parts/command.tsx';
 import { VERDICT_ICONS } from '../parts/icon.tsx';
 import { FirstRows, Name, Section, Who } from '../parts/text.tsx';
@@ -12,36 +12,51 @@ const ROWS_SHOWN = 4;
 
 interface RemedyProps {
   readonly merge: Merge;
-  /**
-   * Whether fixing the merge is the next thing that the user should do. If not, no command is shown until the user
-   * requests one.
-   */
+  /** Whether fixing the merge is the next thing that the user should do. If not, all steps are collapsed. */
   readonly isNextAction: boolean;
 }
 
-/** Lists every step, but shows one command at a time. */
+/** Shows the repair as far as its first command. The remaining steps and the background are collapsed. */
 export function Remedy({ merge: { remedy }, isNextAction }: RemedyProps): VNode {
-  const [chosenCode, setChosenCode] = useState<string>();
-  const codes = remedy.steps.flatMap(({ code }) => code ?? []);
-  const defaultCode = isNextAction ? codes[0] : undefined;
-  const shownCode = codes.find((code) => code === chosenCode) ?? defaultCode;
+  const { head, text, steps } = remedy;
+  const firstCommand = steps.findIndex(({ code }) => code !== null);
+  const untilCommand = firstCommand < 0 ? steps.length : firstCommand + 1;
+  const shown = steps.slice(0, isNextAction || firstCommand < 0 ? untilCommand : 0);
+  const later = steps.slice(shown.length);
   return (
-    <Section id="remedy" icon={VERDICT_ICONS.own} answer={{ head: remedy.head }}>
-      <ol class="steps">
-        {remedy.steps.map(({ text, code }) => (
-          <li key={text} aria-current={code === shownCode ? 'step' : undefined}>
-            {text}{' '}
-            {code !== null && (
-              <button type="button" class="show" aria-expanded={code === shownCode} onClick={() => setChosenCode(code)}>
-                Show how
-              </button>
-            )}
-            {code === shownCode && <Command text={code} />}
-          </li>
-        ))}
-      </ol>
-      <p class="aside soft">{remedy.text}</p>
+    <Section id="remedy" icon={VERDICT_ICONS.own} answer={{ head }}>
+      <Steps steps={shown} start={1} isNumbered={steps.length > 1} />
+      <details class="later-steps">
+        <summary>{summaryOf(shown.length, later.length)}</summary>
+        <Steps steps={later} start={shown.length + 1} isNumbered={steps.length > 1} />
+        <p class="soft">{text}</p>
+      </details>
     </Section>
+  );
+}
+
+function summaryOf(shown: number, later: number): string {
+  if (later === 0) return 'Details';
+  return shown === 0 ? 'Show how' : `Then finish the repair: ${count(later, 'more step')}`;
+}
+
+interface StepsProps {
+  readonly steps: readonly RemedyStep[];
+  readonly start: number;
+  readonly isNumbered: boolean;
+}
+
+function Steps({ steps, start, isNumbered }: StepsProps): VNode | null {
+  if (steps.length === 0) return null;
+  return (
+    <ol class={isNumbered ? 'steps' : 'steps single'} start={start}>
+      {steps.map(({ text, code }) => (
+        <li key={text}>
+          {text}
+          {code !== null && <Command text={code} />}
+        </li>
+      ))}
+    </ol>
   );
 }
 

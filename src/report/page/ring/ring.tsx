@@ -23,13 +23,14 @@ interface RingProps {
   readonly takesToken: boolean;
   readonly isLive: boolean;
   readonly isTrafficInBanner: boolean;
-  /** Whether the demo is suggesting a command for the user to run. If so, the web UI offers no other next action. */
-  readonly hasDemoCommand: boolean;
+  /** The command that the demo is asking the user to run. While it is set, the web UI offers no other command. */
+  readonly demoCommand: string | undefined;
 }
 
-export function Ring({ ring, takesToken, isLive, isTrafficInBanner, hasDemoCommand }: RingProps): VNode {
+export function Ring({ ring, takesToken, isLive, isTrafficInBanner, demoCommand }: RingProps): VNode {
   const { merge, ladder } = ring;
-  const offered = hasDemoCommand ? undefined : nextActionOf(ring).kind;
+  const competesWithDemo = demoCommand !== undefined && !merge?.remedy.steps.some(({ code }) => code === demoCommand);
+  const offered = competesWithDemo ? undefined : nextActionOf(ring).kind;
   const [query, setQuery] = useState('');
   const find = (name: string) => {
     setQuery(name);
