@@ -73,6 +73,26 @@ t.test('the package', { skip: requireTools(['git']) }, async (t) => {
     await quickStart(t, packed);
   });
 
+  t.test('the build installs no test tools, and the other scripts add them', async (t) => {
+    const has = (name: string) => existsSync(join(checkout, 'node_modules', name));
+    const prepareFor = (script: string) => attempt(checkout, 'npm', 'run', `pre${script}`).stderr;
+    rmSync(join(checkout, 'node_modules'), { recursive: true });
+    rmSync(join(checkout, 'dist'), { recursive: true });
+    matches(t, prepareFor('start'), /ringfence: installing the packages that the build needs.*ringfence: building/s);
+    t.strictSame(['esbuild', 'koffi', 'tap', 'typescript', '@biomejs'].filter(has), ['esbuild', 'koffi']);
+    lacks(t, prepareFor('start'), 'ringfence: ', 'the second start has nothing to do');
+    matches(t, prepareFor('test'), /ringfence: installing the development packages/);
+    lacks(t, prepareFor('start') + prepareFor('lint'), 'ringfence: ');
+    t.ok(has('tap'), 'another start keeps the test tools');
+  });
+
+  t.test("the manual's first command installs it into the user's home", async (t) => {
+    const [command = ''] = /^npm install -g .*/m.exec(readFileSync('docs/install/package.md', 'utf8')) ?? [];
+    // With another HOME, npm would lose its cache and its registry settings.
+    run(checkout, 'sh', '-c', command.replace('~', `'${top}'`));
+    matches(t, run(top, join(top, '.local/bin/ringfence'), 'version'), /^ringfence \d/);
+  });
+
   t.test('from git', async (t) => {
     const url = `git+file://${repository}`;
     const modules = install('from git', url);
