@@ -231,3 +231,25 @@ t.test(
     t.ok(all <= 6_000, `the way has ${all} words`);
   },
 );
+
+t.test('commands have what they need to work as printed', async (t) => {
+  const instructions = PAGES.filter((page) => /^docs\/(start|install|operate|oncall)\//.test(page));
+  for (const page of instructions) {
+    const text = read(page);
+    const lacksFile =
+      /ringfence (check-config|run|intercept)(` after|$)|[Rr]un `ringfence (check-config|run|intercept)`/m;
+    t.notOk(lacksFile.test(text), `${page}: the configuration file`);
+    t.notOk(/^npm install -g (?!--prefix)/m.test(text), `${page}: sudo or a prefix for a global installation`);
+    // After `exec`, the container has the token. The findings page only repeats the fences' messages.
+    const needsToken = /(^\s*|`)ringfence stage \w+ [^`\n]*--fleet/m.test(text) && !page.endsWith('/findings.md');
+    if (needsToken) matches(t, text, containing('RINGFENCE_TOKEN'), `${page}: the write token`);
+  }
+});
+
+t.test('a healthy ring has no other name, apart from released values', async (t) => {
+  for (const file of [...PAGES, 'deploy/dashboard.json', 'deploy/alerts.yaml', 'test/snapshots/findings.txt']) {
+    // Values are capitalised or in backticks. The code of a finding is also a heading.
+    const prose = read(file).replace(/`isolated`|^\W*isolated\b.*$|code=~?\\?"[^"]*"/gm, '');
+    t.notOk(/\bisolated\b|gossip ok/.test(prose), file);
+  }
+});
