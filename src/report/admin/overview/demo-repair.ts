@@ -7,8 +7,10 @@ export function withDemoRepair(ring: RingOverview, story: Story | undefined): Ri
   const step: RemedyStep =
     ring.ladder.stage === 'enforce'
       ? { text: `${ring.cluster} is at enforce. Wait until it declares the foreign members dead.`, code: null }
-      : { text: `Set ${ring.cluster} to enforce, so that it rejects gossip without its cluster label.`, code: command };
-  const text =
-    'No app needs a restart. In a real ring, do not skip the safety checks: follow docs/oncall/merged-rings.md.';
+      : {
+          text: `Set ${ring.cluster} to enforce. Because this is a demo, --force can skip the safety checks.`,
+          code: command,
+        };
+  const text = 'No app needs a restart. For a real ring, follow docs/oncall/merged-rings.md.';
   return { ...ring, merge: { ...ring.merge, remedy: { head: 'Separate the rings', text, steps: [step] } } };
 }
