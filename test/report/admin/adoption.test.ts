@@ -204,7 +204,7 @@ t.test('at enforce: who is kept out although admitted, by name and address', asy
   const rows = Array.from({ length: 7 }, (_, i) => row({ name: `bare-${i}`, address: `10.0.0.${i}`, unlabelled }));
   const status = await statusOf(knownFence({}, { situation: situation([...rows, row()], { stage: 'enforce' }) }));
   t.equal(status?.adoption.next, null);
-  matches(t, status?.notes[0], /^UNLABELLED GOSSIP REJECTED: bare-0 10\.0\.0\.0 .* sent 3 .* in the last 20 s\./);
+  matches(t, status?.notes[0], /^UNLABELLED GOSSIP REJECTED: bare-0 10\.0\.0\.0 sent 3 .* in the last 20 s\./);
   matches(t, status?.notes[4], /^UNLABELLED GOSSIP REJECTED: .* The same applies to 2 more addresses\.$/);
   const earlier = [row({ unlabelled: { count: 3, sinceMs: 1, lastMs: 2 } })];
   const after = await statusOf(knownFence({}, { situation: situation(earlier, { stage: 'enforce' }) }));

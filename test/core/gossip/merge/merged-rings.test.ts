@@ -242,7 +242,7 @@ t.test('warnings name the rule that is broken', async (t) => {
     const lines = ring.warnings(START_MS + 60_000).map(warningText);
     matches(
       t,
-      lines.find((line) => / is a member /.test(line)),
+      lines.find((line) => / member list, /.test(line)),
       said,
       'what is set, and nothing else',
     );
