@@ -689,7 +689,9 @@ function unlabelledObjection(
   }
   const labels = fence?.outcome === 'fence' && !fence.starting && STAGE_INDEX[fence.stage] >= STAGE_INDEX.label;
   const changed = row.ownMs > lastMs || (labels && fence.atMs > lastMs);
-  const text = `sent ${sent}${changed ? `, none for ${spanText(nowMs - lastMs)}` : ''}${fenceSuffix(row, nowMs)}`;
+  // Another pod may have reused a dead member's address.
+  const sender = row.state === 'dead' ? 'is marked dead, but its address ' : '';
+  const text = `${sender}sent ${sent}${changed ? `, none for ${spanText(nowMs - lastMs)}` : ''}${fenceSuffix(row, nowMs)}`;
   const objection = objectionTo(row, 'sends_unlabelled', !changed && !hasOutdatedFence(row), text);
   // Waiting helps only if the unlabelled frames have stopped.
   if (!changed) return objection;
