@@ -19,7 +19,7 @@ const REMOTE_EXIT_LINE = /^command terminated with exit code \d+$/;
 /** How kubectl reports that SPDY was refused. The last form is a 403 without a body. */
 const UPGRADE_FAILED = /Upgrade request required|error upgrading connection|unable to upgrade|^Error from server: *$/m;
 /** Causes of a failed upgrade that lie behind the API server. */
-const NODE_FAILED = /not found|does not exist|error dialing backend|Unauthorized/;
+const NODE_FAILED = /not found|does not exist|error dialing backend|no preferred addresses|Unauthorized|resource=nodes/;
 
 /** Collects kubectl's messages, and shows them to the user once it prompts for input or `show` is called. */
 export class KubectlStderr {

@@ -23,6 +23,11 @@ t.test('a proxy is blamed only if no other cause is known', async (t) => {
     ['error: unable to upgrade connection: <html>\n<h1>Bad Gateway</h1>\n</html>\n', true],
     ['error: unable to upgrade connection: container not found ("gateway")\n', false],
     ['error: error upgrading connection: error dialing backend: i/o timeout\n', false],
+    ['error: error upgrading connection: no preferred addresses found; known addresses: []\n', false],
+    [
+      'error: unable to upgrade connection: Forbidden (user=api, verb=create, resource=nodes, subresource=proxy)\n',
+      false,
+    ],
     ['Error from server: etcdserver: leader changed\n', false],
   ] as const) {
     t.equal((await read(text)).proxyAdvice('pods/exec') !== undefined, isBlamed, text);
