@@ -196,6 +196,8 @@ t.test('ringfence check', { skip }, async (t) => {
   });
 
   await t.test('500 pods with 512 tokens each, a fifth of which never answer', async (t) => {
+    // The mock node has no gateway, so the leader would report these rings as unhealthy.
+    await gateways.helm(cluster, 'uninstall');
     await playPods(cluster);
     const { output, seconds, report } = await check(cluster, '--json', '-n', 'many');
     const peakMb = Number(/^peak (\d+)$/m.exec(output)?.[1]) / 1_000;
@@ -203,6 +205,7 @@ t.test('ringfence check', { skip }, async (t) => {
     t.ok(peakMb < 300, `within 300 MB: ${peakMb} MB`);
     t.ok(seconds < 60, `within a minute: ${seconds} s`);
     matches(t, output, /^Queried \d+ of 500 pods$/m);
+    t.notOk(JSON.stringify(report()).includes('SPDY'), 'no proxy is blamed for a node without a kubelet');
     matches(t, report().rings, [
       { ring: 'ring-2.many', verdict: 'unknown', members: 100, read: 0 },
       { ring: 'ring-1.many', verdict: 'well', members: 400, read: 400 },
