@@ -35,10 +35,15 @@ const RANDOM_LIST = /(rejections|(?<!signals\[\w+\]\.)peers)(\.rows)?$/;
 /** Sentences that name whichever member or fence came first. */
 const RANDOM_NAMES = /(notes\[\]|findings\[\]\.(text|subject)|facts\[Fences\]\.value)$/;
 
+/** A foreign member is introduced by gossip or by a push/pull, whichever comes first. */
+const RANDOM_VALUE = /\.broughtBy\.(answer|direction|kind|message)$/;
+const INTRODUCTION = /an? (?:alive message|push\/pull(?: \w+)?) from (\S+) \(\w+ \w+,/g;
+
 /** Keeps addresses and the names of members. The age of an answer is dropped, because it is told only once the answer is old. */
 const masked = (text: string) =>
   text
     .replace(/ \(reported \d+ s ago\)|, reported \d+ s ago/g, '')
+    .replace(INTRODUCTION, 'MESSAGE from $1 (FRAME,')
     .replace(/\d{4}-\d\d-\d\dT[\d:.]+Z/g, 'TIME')
     .replace(/(\b10\.77\.0\.\d+|\bfd77::[\da-f]+|\b[rb]\d\b|:7946\b)|\d+(?:[.,]\d+)*/g, (_, kept) => kept ?? '#');
 
@@ -55,6 +60,7 @@ function linesOf(value: unknown, path: string): readonly string[] {
   if (typeof value === 'object' && value !== null) {
     return Object.entries(value).flatMap(([key, inner]) => linesOf(inner, `${path}.${key}`));
   }
+  if (RANDOM_VALUE.test(path)) return [path];
   const text = EXACT_PATH.test(path) ? `${value}` : masked(JSON.stringify(value));
   return [`${path} = ${RANDOM_NAMES.test(path) ? text.replace(/\d+/g, '#') : text}`];
 }
