@@ -28,6 +28,8 @@ interface Program {
   readonly sources: readonly string[];
   readonly module: string;
   readonly tags: readonly string[];
+  /** Adds further sources to the build directory. Resolves with the directory of the main package. */
+  prepare?(dir: string, timeoutMs: number): Promise<string>;
 }
 
 /** The path of a built member (memberlist/main.go) of one release. */
@@ -53,6 +55,26 @@ export function buildDskitPod(): Promise<string> {
 /** The path of the built cluster of an Alertmanager (alertmanager/main.go). */
 export function buildAlertmanager(): Promise<string> {
   return buildProgram({ name: 'am', sources: ['alertmanager', 'common'], module: 'alertmanager', tags: [] });
+}
+
+/** The path of the built clients of a hash ring and of Alertmanager (clients/main.go). */
+export function buildClients(): Promise<string> {
+  return buildProgram({ name: 'clients', sources: ['clients'], module: 'dskit', tags: [] });
+}
+
+/** The path of a complete Alertmanager, of the release in alertmanager/go.mod. Debian's has no cluster label. */
+export function buildAlertmanagerServer(): Promise<string> {
+  const prepare = async (dir: string, timeoutMs: number): Promise<string> => {
+    const download = await go(['mod', 'download', '-json', 'github.com/prometheus/alertmanager'], dir, timeoutMs);
+    const root = join(dir, 'upstream');
+    cpSync(JSON.parse(download).Dir, root, { recursive: true });
+    // The Go module lacks the built web UI, which the server embeds.
+    const webUi = join(root, 'ui', 'app', 'dist');
+    mkdirSync(webUi);
+    writeFileSync(join(webUi, 'index.html'), '');
+    return join(root, 'cmd', 'alertmanager');
+  };
+  return buildProgram({ name: 'alertmanager-server', sources: [], module: 'alertmanager', tags: [], prepare });
 }
 
 /** What golden vectors come from: a release, dskit with Grafana's fork, or Alertmanager's TLS transport. */
@@ -147,23 +169,30 @@ async function compile(program: Program, files: readonly string[], target: strin
   rmSync(dir, { recursive: true, force: true });
   mkdirSync(dir);
   for (const path of files) cpSync(path, join(dir, path.slice(path.lastIndexOf('/') + 1)));
-  const args = ['build', '-buildvcs=false', '-trimpath', `-tags=${program.tags.join(',')}`, '-o', 'program', '.'];
-  try {
-    await promisify(execFile)('go', args, {
-      cwd: dir,
-      timeout: Math.max(1, timeoutMs),
-      // Pure Go, so that no C compiler is needed; the installed toolchain, whatever go.mod would rather have.
-      env: { ...process.env, CGO_ENABLED: '0', GOTOOLCHAIN: 'local', GOWORK: 'off', GOFLAGS: '' },
-    });
-  } catch (error) {
-    throw new Error(`go build of ${program.name} failed: ${(error as { stderr?: string }).stderr ?? error}`, {
-      cause: error,
-    });
-  }
+  const main = (await program.prepare?.(dir, timeoutMs)) ?? dir;
+  const flags = ['-buildvcs=false', '-trimpath', `-tags=${program.tags.join(',')}`];
+  await go(['build', ...flags, '-o', join(dir, 'program'), '.'], main, timeoutMs);
   for (const name of readdirSync(BUILD_DIR)) {
     // Builds of former sources; a directory (this one's) is left alone.
     if (name.startsWith(`${program.name}-`) && !name.endsWith('.src')) rmSync(join(BUILD_DIR, name), { force: true });
   }
   renameSync(join(dir, 'program'), target);
   rmSync(dir, { recursive: true, force: true });
+}
+
+/** Resolves with the command's output. */
+async function go(args: readonly string[], cwd: string, timeoutMs: number): Promise<string> {
+  try {
+    const { stdout } = await promisify(execFile)('go', args, {
+      cwd,
+      timeout: Math.max(1, timeoutMs),
+      // Pure Go, so that no C compiler is needed; the installed toolchain, whatever go.mod would rather have.
+      env: { ...process.env, CGO_ENABLED: '0', GOTOOLCHAIN: 'local', GOWORK: 'off', GOFLAGS: '' },
+    });
+    return stdout;
+  } catch (error) {
+    throw new Error(`go ${args[0]} in ${cwd} failed: ${(error as { stderr?: string }).stderr ?? error}`, {
+      cause: error,
+    });
+  }
 }

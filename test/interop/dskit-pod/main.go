@@ -17,12 +17,13 @@
 // Every role serves:
 //
 //	/                          the member's name, the alive members and the ingesters' heartbeats, as JSON
-//	/ready                     200
+//	/ready                     200, but an ingester with DATA_DIR waits for its lifecycler
 //	/config, /status/config    the memberlist configuration
 //	/memberlist                dskit's page
 //	POST /gossip[?role=ROLE]   makes an idle member start to gossip, by default as a client
 //
 // A member that gossips also serves dskit's page /ingester/ring. Clients and partition owners serve the pages of partitions.go.
+// If DATA_DIR is set, members also serve writes and reads through the hash ring (traffic.go).
 package main
 
 import (
@@ -105,6 +106,8 @@ type member struct {
 	isStarted               atomic.Bool
 	// client is nil while the member is idle.
 	client atomic.Pointer[memberlist.Client]
+	// checkReady is nil unless the member is an ingester that serves traffic.
+	checkReady func(context.Context) error
 }
 
 func main() {
@@ -138,7 +141,7 @@ func main() {
 		must(m.gossip(*role))
 	}
 	http.HandleFunc("/", m.serveSummary)
-	http.HandleFunc("/ready", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ready") })
+	http.HandleFunc("/ready", m.serveReady)
 	http.Handle("/memberlist", m.service)
 	http.HandleFunc("POST /gossip", func(w http.ResponseWriter, r *http.Request) {
 		if err := m.gossip(cmp.Or(r.FormValue("role"), "client")); err != nil {
@@ -172,6 +175,9 @@ func (m *member) gossip(role string) error {
 	lifecycler, err := ring.NewLifecycler(m.ingester, nil, "ingester", ringKey, false, m.logger, prometheus.NewRegistry())
 	must(err)
 	http.Handle("/ingester/ring", lifecycler)
+	if dir := os.Getenv("DATA_DIR"); dir != "" {
+		m.serveTraffic(role, dir, lifecycler)
+	}
 	switch {
 	case role == "partition-owner":
 		m.servePartitions()
@@ -188,6 +194,16 @@ func (m *member) gossip(role string) error {
 	}
 	m.client.Store(client)
 	return nil
+}
+
+func (m *member) serveReady(w http.ResponseWriter, r *http.Request) {
+	if m.checkReady != nil {
+		if err := m.checkReady(r.Context()); err != nil {
+			http.Error(w, err.Error(), http.StatusServiceUnavailable)
+			return
+		}
+	}
+	fmt.Fprintln(w, "ready")
 }
 
 func (m *member) serveSummary(w http.ResponseWriter, _ *http.Request) {

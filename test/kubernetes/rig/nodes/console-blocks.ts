@@ -4,7 +4,7 @@ import { type Cluster, PATIENCE_MS, problemsAfterWaiting } from './cluster.ts';
 import { BUSY_NODE } from './gateways.ts';
 
 /** These commands only read, so they are repeated until their output fits, as a reader would do. All others run once. */
-const ONLY_READS = /^kubectl (get|logs) | (cluster show|silence query)$/;
+const ONLY_READS = /^kubectl (get|logs|ringfence status) | (cluster show|silence query)$/;
 const LEFT_OUT = '...';
 /** What differs from run to run. */
 const MASKS = {
@@ -13,6 +13,7 @@ const MASKS = {
   AGE: /\b(\d+m\d+s|\d+[ms])$/gm,
   MEMBER: /\b[0-9A-Z]{26}\b/g,
   SILENCE: /\b[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}\b/g,
+  LABEL_SUFFIX: /-[0-9a-f]{8}(?=")/g,
   COUNT: /(?<="count":)\d+/g,
 };
 

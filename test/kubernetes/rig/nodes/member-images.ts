@@ -1,11 +1,12 @@
 /** The images that members run on real nodes, made of this machine's programs, because the nodes can pull nothing. */
 import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
-import { buildDskitPod } from '../../../interop/build.ts';
+import { buildAlertmanagerServer, buildClients, buildDskitPod } from '../../../interop/build.ts';
 import { buildah } from '../image.ts';
 import type { Cluster } from './cluster.ts';
 
 export const MEMBERS_IMAGE = 'localhost/members:1';
+export const SERVING_IMAGE = 'localhost/serving:1';
 /** The public image that docs/tutorial.yaml names. */
 export const ALERTMANAGER_IMAGE = 'prom/alertmanager:v0.25.0';
 /** Debian's Alertmanager reads its default templates here. */
@@ -14,6 +15,15 @@ const TEMPLATES = '/usr/share/prometheus/alertmanager';
 /** Serf and the dskit member. */
 export async function loadMembersImage(cluster: Cluster): Promise<void> {
   await load(cluster, MEMBERS_IMAGE, { serf: await where(cluster, 'serf'), 'dskit-pod': await buildDskitPod() });
+}
+
+/** The dskit member, a current Alertmanager, and the clients of both. */
+export async function loadServingImage(cluster: Cluster): Promise<void> {
+  await load(cluster, SERVING_IMAGE, {
+    'dskit-pod': await buildDskitPod(),
+    alertmanager: await buildAlertmanagerServer(),
+    clients: await buildClients(),
+  });
 }
 
 /** Debian's Alertmanager, under the name and with the paths of the public image. */

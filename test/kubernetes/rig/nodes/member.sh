@@ -8,10 +8,11 @@ shift
 exec >>"/logs/$HOSTNAME.log" 2>&1
 [ -z "$GOSSIP_KEY_FILE" ] || GOSSIP_KEY=$(head -n 1 "$GOSSIP_KEY_FILE")
 case $app in
+  clients) exec clients "$@" ;;
   dskit) exec dskit-pod -http=":${HTTP_PORT:-3200}" "$name" "$instance" "$POD_IP" "$@" ;;
   serf) exec serf agent -node "$name" -bind "$POD_IP:7946" -rpc-addr 0.0.0.0:7373 $(printf ' -retry-join %s' "$@") -retry-interval 2s -encrypt "$GOSSIP_KEY" ;;
   alertmanager)
     exec alertmanager --config.file=/etc/alertmanager/alertmanager.yml --storage.path=/alertmanager --log.level=debug \
-      --cluster.advertise-address="$POD_IP:9094" $(printf ' --cluster.peer=%s:9094' "$@")
+      --cluster.advertise-address="$POD_IP:9094" $ALERTMANAGER_FLAGS $(printf ' --cluster.peer=%s:9094' "$@")
     ;;
 esac
