@@ -18,7 +18,7 @@ export const LONG_PARTS: readonly LongPart[] = [
   { name: 'nodes-objects', minutes: 24, prefixes: ['nodes-ring-object', 'nodes-mixed'] },
   { name: 'nodes-away', minutes: 22, prefixes: ['nodes-goal', 'nodes-gone', 'nodes-hold'] },
   { name: 'nodes-idle', minutes: 20, prefixes: ['nodes-idle', 'nodes-reuse'] },
-  { name: 'nodes-pilot', minutes: 11, prefixes: ['nodes-pilot', 'nodes-kind'] },
+  { name: 'nodes-pilot', minutes: 22, prefixes: ['nodes-pilot', 'nodes-guide'] },
   { name: 'nodes-locked-down', minutes: 20, prefixes: ['nodes-locked-down'] },
   { name: 'nodes-other', minutes: 20, prefixes: ['nodes-'] },
   { name: 'load', minutes: 8, prefixes: ['flood', 'memberlist', 'starved'] },

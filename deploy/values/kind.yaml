@@ -1,4 +1,4 @@
-# Values for Ringfence's own chart on kind, k3d or minikube (docs/start/kind.md).
+# Values for Ringfence's own chart on kind, k3d or minikube (docs/start/tutorial.md).
 image:
   repository: ringfence
   tag: dev

@@ -1,5 +1,5 @@
 /**
- * The stage that a ring must end at, by the ranks in docs/reference/stage-sources.md. It shares no logic with the product. Where the manual allows several
+ * The stage that a ring must end at, by the ranks in docs/operate/stages.md. It shares no logic with the product. Where the manual allows several
  * outcomes, as for two commands at the same time, it allows the range between them. Pure.
  */
 

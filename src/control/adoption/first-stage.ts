@@ -1,5 +1,5 @@
 /**
- * Decides the stage at which a fence starts. docs/reference/stage-sources.md lists the sources in order of precedence.
+ * Decides the stage at which a fence starts. docs/design/safe-steps.md lists the sources in order of precedence.
  * No I/O.
  */
 

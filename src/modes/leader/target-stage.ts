@@ -1,5 +1,5 @@
 /**
- * Determines a ring's target stage and where it comes from. Pure. docs/reference/stage-sources.md lists the sources.
+ * Determines a ring's target stage and where it comes from. Pure. docs/operate/stages.md lists the sources.
  */
 import type { FleetStep } from '../../control/adoption/manual-step.ts';
 import { stageAbove } from '../../control/adoption/stage-guard.ts';
