@@ -117,7 +117,7 @@ t.test('Tempo and Loki from start to finish', { skip: requireNodes() }, async (t
     },
     async uninstall(t) {
       // The check fails for the Alertmanagers, because a script starts them and hides their flags.
-      matches(t, await run('helm uninstall').catch(String), /gossip ok +tempo\.rings/);
+      matches(t, await run('helm uninstall').catch(String), /healthy +tempo\.rings/);
       t.equal(await podsWithRules(cluster), 0, 'no pod has rules left');
     },
     'a foreign member at a reused address stays out': (t) => reuseAddress(t, cluster),
