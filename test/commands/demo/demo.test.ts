@@ -122,9 +122,7 @@ t.test(
       const [, command = ''] = await show.line(new RegExp(`ringfence (stage .*${ring}.*)`));
       const words = command.split(' ');
       const { code, stdout, stderr } = await start(words, { RINGFENCE_TOKEN: 'token-of-a-real-cluster' }).finished;
-      // green-2 has crashed, and blue-2 has its address.
-      const runningMember = new RegExp(`cuts off: (?!green-2 )${ring.replace('tempo-', '')}-`);
-      lacks(t, stdout, runningMember, 'it cuts off no running member of that ring');
+      lacks(t, stdout, `cuts off: ${ring.replace('tempo-', '')}-`, 'it cuts off no member of that ring');
       t.strictSame({ code, stderr }, { code: 0, stderr: '' }, command);
     };
     await show.line(/tempo-blue HAS FOREIGN MEMBERS/);

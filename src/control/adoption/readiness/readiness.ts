@@ -689,10 +689,11 @@ function unlabelledObjection(
   }
   const labels = fence?.outcome === 'fence' && !fence.starting && STAGE_INDEX[fence.stage] >= STAGE_INDEX.label;
   const changed = row.ownMs > lastMs || (labels && fence.atMs > lastMs);
-  // Another pod may have reused a dead member's address.
-  const sender = row.state === 'dead' ? 'is marked dead, but its address ' : '';
+  // Another pod may have reused a dead member's address, so it is unknown whether the step would cut off the member.
+  const isDead = row.state === 'dead';
+  const sender = isDead ? 'is marked dead, but its address ' : '';
   const text = `${sender}sent ${sent}${changed ? `, none for ${spanText(nowMs - lastMs)}` : ''}${fenceSuffix(row, nowMs)}`;
-  const objection = objectionTo(row, 'sends_unlabelled', !changed && !hasOutdatedFence(row), text);
+  const objection = objectionTo(row, 'sends_unlabelled', !changed && !isDead && !hasOutdatedFence(row), text);
   // Waiting helps only if the unlabelled frames have stopped.
   if (!changed) return objection;
   const isShort = QUIET_MS < windowMs && isFullyFenced(situation) && isBeforeLabelling(row, lastMs, situation);
