@@ -113,8 +113,11 @@ function memberLines({ ring, fences }: ShownRing): Block[] {
   const unfenced = ring.members.rows
     .filter((member) => member.fence === 'none' && member.belongs !== 'foreign' && isAliveOrSuspect(member))
     .map(({ name }) => name);
+  // Another ring's member may have taken over the address.
+  const reused = new Set<unknown>(ring.outsiders.rows.flatMap(({ address, cluster }) => (cluster ? address : [])));
   const fellBack = fences
     .flatMap(({ adoption }) => listOf(fieldsOf(adoption)['fallbacks']).map(fieldsOf))
+    .filter(({ address }) => !reused.has(address))
     .flatMap(({ name, address }) => textOf(name) ?? textOf(address) ?? []);
   const names = namesText([...new Set(fellBack)].sort());
   return [
@@ -127,20 +130,18 @@ function memberLines({ ring, fences }: ShownRing): Block[] {
   ];
 }
 
-function deniedLines({ outsiders, knocks }: RingOverview): Block[] {
+function deniedLines({ outsiders, knocks, ladder }: RingOverview): Block[] {
   if (outsiders.total === 0) return [];
   const who = ({ name, address, cluster }: UnknownPeer) =>
     `${name === null ? '' : `${name} `}${address} (${cluster === null ? 'no label' : `member of ${cluster}`})`;
   const senders = `Traffic from ${namesText(outsiders.rows.map(who), outsiders.total)}`;
   if (outsiders.rows.every(({ letIn }) => letIn === 0)) return [line('rejected', `${senders}.`)];
-  return knocks.kind === 'let_in'
-    ? [
-        line(
-          toned('warn', 'allowed'),
-          `${senders}. Some of this traffic was allowed, because observe does not filter. Advance to accept to reject it.`,
-        ),
-      ]
-    : [line('rejected', `${senders}. Some of this traffic was allowed while the ring was at observe.`)];
+  if (knocks.kind === 'let_in' && ladder.stage === 'observe') {
+    const advice = 'Some of this traffic was allowed, because observe does not filter. Advance to accept to reject it.';
+    return [line(toned('warn', 'allowed'), `${senders}. ${advice}`)];
+  }
+  const outcome = knocks.kind === 'let_in' ? 'allowed' : 'rejected';
+  return [line(outcome, `${senders}. Some of this traffic was allowed while the ring was at observe.`)];
 }
 
 /**

@@ -44,6 +44,14 @@ t.test('frames that passed at observe are no warning once the ring rejects their
   );
 });
 
+t.test('a ring at enforce is not told to advance to accept', async (t) => {
+  const fence = fedFence({ stage: 'enforce' });
+  fence.knock({ wouldRejectAt: 'accept' });
+  const text = await status(t, processOf(fence));
+  matches(t, text, /^ {2}allowed +Traffic from .* while the ring was at observe\.$/m);
+  lacks(t, text, 'Advance to accept');
+});
+
 t.test('the ring of an unlabelled sender is not shown as its label', async (t) => {
   const fence = fedFence({ stage: 'enforce' });
   for (const address of ['10.9.0.1', '10.9.0.2'])
