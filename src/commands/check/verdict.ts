@@ -125,7 +125,7 @@ function checkRing(ring: CheckedRing, cluster: Cluster): RingCheck {
   if (stage !== 'enforce') findings.push(...labelFindings(ring, readers, cluster.ringsWithLabel));
   if (unexplained.length > 0) {
     const causes =
-      "may have just died. Otherwise they run outside this Kubernetes cluster, or lack the ring's pod labels";
+      "may have just died, so check again in a minute. Otherwise they run outside this Kubernetes cluster, or lack the ring's pod labels";
     find('outside_rules', `It lists members that match none of its pods: ${someOf(unexplained)}. They ${causes}.`);
   }
   for (const same of groups(unread, ({ why }) => why)) {

@@ -152,6 +152,8 @@ const UNCHECKED_HINT = `To exclude an app that you do not want to fence, annotat
 const STRAYS_HEAD =
   'These pods declare a gossip port that is not part of any checked ring. Those ports do not affect the result:';
 
+const OPTIONAL_GATEWAYS = 'Every ring has its own cluster label, so the gateways are optional.';
+
 function findingLines({ text, commands = [] }: CheckFinding): Block[] {
   return [item(text), ...commands.map((line) => ['    ', toned('command', line)])];
 }
@@ -214,9 +216,13 @@ function removalLines({ notes, command }: Removal): Block[] {
   ];
 }
 
-function gatewayLines({ gateway, pendingGateways }: CheckReport): Block[] {
+function gatewayLines({ rings, unchecked, gateway, pendingGateways }: CheckReport): Block[] {
+  // A ring without fences is healthy only if its members verify a cluster label.
+  const labelled = rings.filter(({ verdict, stage }) => verdict === 'well' && stage === null);
+  const isProtected = rings.length > 0 && labelled.length === rings.length + unchecked.length;
   const waiting = `Gateways are installed, but cannot start on ${count(pendingGateways.length, 'node')}.`;
   return [
+    ...(isProtected && gateway.fit !== 'installed' ? [OPTIONAL_GATEWAYS] : []),
     toned('strong', pendingGateways.length > 0 ? waiting : FIT_SENTENCES[gateway.fit]),
     ...[...pendingGateways.map(({ text }) => text), ...gateway.obstacles, ...gateway.notes].map(item),
     ...(gateway.install === null

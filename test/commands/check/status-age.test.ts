@@ -90,3 +90,10 @@ t.test('a signal is shown with its start, and its sentence only once', async (t)
     /reports: Connections keep failing\.\n {2}- Signal exchanges: BAD since 2027-01-01 09:00:00 UTC\.\n {2}- Signals: 1 good\n/,
   );
 });
+
+t.test('the gateways are called optional only if every ring has its own label', async (t) => {
+  const OPTIONAL = /gateways are optional/;
+  matches(t, printed(await check(t, { pods: ring('a', 2, 'a') })), OPTIONAL);
+  lacks(t, printed(await check(t, { pods: [...ring('a', 2, 'a'), ...ring('b', 2, '')] })), OPTIONAL);
+  lacks(t, printed(await checked(t, {})), OPTIONAL, 'a fenced ring may have no label');
+});
