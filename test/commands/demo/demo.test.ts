@@ -122,7 +122,9 @@ t.test(
       const [, command = ''] = await show.line(new RegExp(`ringfence (stage .*${ring}.*)`));
       const words = command.split(' ');
       const { code, stdout, stderr } = await start(words, { RINGFENCE_TOKEN: 'token-of-a-real-cluster' }).finished;
-      lacks(t, stdout, `cuts off: ${ring.replace('tempo-', '')}-`, 'it cuts off no member of that ring');
+      // green-2 has crashed, and blue-2 has its address. At this speed, green-2 may not have been declared dead yet.
+      const runningMember = new RegExp(`cuts off: (?!green-2 )${ring.replace('tempo-', '')}-`);
+      lacks(t, stdout, runningMember, 'it cuts off no running member of that ring');
       t.strictSame({ code, stderr }, { code: 0, stderr: '' }, command);
     };
     await show.line(/tempo-blue HAS FOREIGN MEMBERS/);

@@ -592,3 +592,10 @@ t.test('a member that cannot be reached blocks the step, but is not said to drop
     against: [{ code: 'drops_labelled', text: 'cannot be reached on its gossip port' }],
   });
 });
+
+t.test("gossip from a dead member's address blocks enforce, but is not known to be the member's", async (t) => {
+  const unlabelled = { count: 2, sinceMs: NOW_MS - 2_000, lastMs: NOW_MS - 1_000 };
+  const readinessWith = (state: 'alive' | 'dead') =>
+    said('enforce', situation([row({ name: 'b', state, unlabelled })], { stage: 'label' }))[0];
+  t.strictSame([readinessWith('alive'), readinessWith('dead')], ['unsafe', 'unknown']);
+});
