@@ -71,8 +71,6 @@ t.test("sidecars hand over to their apps' own label", { skip }, async (t) => {
   };
 
   for (const name of ['old-a', 'old-b', 'old-c']) await startPod(name, '');
-  // A forced command does not wait for a member that has only just joined.
-  await handoverWhen(/"reasons":\["Advance the ring to enforce first."\],"done":0,"total":3/);
   oldest().fence.setStage('enforce', '--fleet', '--force');
   const { change } = await handoverWhen(/"state":"available"/);
   const names = ['new-a', 'new-b', 'new-c'];

@@ -34,7 +34,7 @@ export interface AdminCall {
    */
   readonly signs?: boolean;
   /** Defaults to TIMEOUT_MS. */
-  readonly timeoutMs?: number;
+  readonly timeoutMs?: number | undefined;
 }
 
 /** The API responded with a status other than 200. */

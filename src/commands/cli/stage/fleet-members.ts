@@ -3,7 +3,16 @@
 import { CliError, EXIT, oneLine } from '../../../base/process/exit.ts';
 import type { StepOrder } from '../../../control/adoption/manual-step.ts';
 import { escapeText } from '../../../core/protocol/codec/text.ts';
-import { adoptionPath, askAdoption, fieldsOf, informedFirst, listOf, noSuchRing, textOf } from '../client/admin.ts';
+import {
+  adoptionPath,
+  askAdoption,
+  type Fields,
+  fieldsOf,
+  informedFirst,
+  listOf,
+  noSuchRing,
+  textOf,
+} from '../client/admin.ts';
 import { findRing, type GatewayAt, listGateways, type RingChoice, toldGateways } from '../client/other-gateways.ts';
 
 /**
@@ -35,9 +44,19 @@ export interface Member {
   readonly whySkipped: string | undefined;
 }
 
-export interface Fleet {
-  /** The address of the admin API that returned the list of members. */
+/** The fence whose list of members the command uses. */
+interface ListingFence {
+  /** The address of its admin API. */
   readonly admin: string;
+  readonly fence: string;
+  /**
+   * The members whose fences run in the same process. Within one process, all fences of a ring change stage together,
+   * so these members need no separate request.
+   */
+  readonly localMembers: ReadonlySet<string | undefined>;
+}
+
+export interface Fleet extends ListingFence {
   /** The key that identifies the ring in a request, in hex. */
   readonly label: string;
   /** The ring's name, as used with `--ring`. */
@@ -79,12 +98,31 @@ export async function fleetOf(flags: FleetFlags): Promise<Fleet> {
       oneLine(`ringfence: this process has several rings; choose one with --ring: ${names}`),
     ]);
   }
-  // Within one process, all fences of a ring change stage together. So a member needs no separate request if its fence
-  // runs in the process at `admin`.
-  const here = new Set(fences.filter((fence) => keyOf(fence) === keyOf(first)).map(({ member }) => nameOf(member)));
+  const localMembers = new Set(
+    fences.filter((fence) => keyOf(fence) === keyOf(first)).map(({ member }) => nameOf(member)),
+  );
+  const source = { admin, fence: String(first['name']), localMembers };
+  const { answer, ...listing } = await membersAt(flags, source);
+  const { node } = answer;
+  const list = () => listGateways(admin, node, LIST_MS).then((found) => (typeof found === 'string' ? [] : found));
+  return {
+    ...source,
+    ...listing,
+    label: keyOf(first),
+    ring: textOf(first['cluster']) ?? '',
+    gateways: node === undefined ? undefined : { told: toldGateways(admin, answer, first['cluster']), listed: list() },
+  };
+}
+
+/** Asks one fence for the ring's current members. Rejects with a CliError on failure. */
+export async function membersAt(
+  flags: FleetFlags,
+  { admin, fence: fenceName, localMembers }: ListingFence,
+  timeoutMs?: number,
+): Promise<Pick<Fleet, 'members' | 'more' | 'lastOrder'> & { readonly answer: Fields }> {
   const token = admin === flags.admin ? flags.token : undefined;
-  const { answer, fences: full } = await askAdoption({ admin, token, path: adoptionPath(String(first['name'])) });
-  const [fence = {}] = full;
+  const { answer, fences } = await askAdoption({ admin, token, path: adoptionPath(fenceName), timeoutMs });
+  const [fence = {}] = fences;
   const rows = listOf(fence['members']).map(fieldsOf);
   const total = fence['membersTotal'];
   const members = rows
@@ -99,16 +137,11 @@ export async function fleetOf(flags: FleetFlags): Promise<Fleet> {
       isQuarantined: quarantined === true,
       whySkipped: textOf(whySkipped),
     }));
-  const { node } = answer;
-  const list = () => listGateways(admin, node, LIST_MS).then((found) => (typeof found === 'string' ? [] : found));
   return {
-    admin,
-    label: keyOf(first),
-    ring: textOf(first['cluster']) ?? '',
-    members: members.filter(({ name, isForeign }) => isForeign || name === undefined || !here.has(name)),
+    answer,
+    members: members.filter(({ name, isForeign }) => isForeign || name === undefined || !localMembers.has(name)),
     more: typeof total === 'number' ? total - rows.length : 0,
     lastOrder: lastOrderIn(fence),
-    gateways: node === undefined ? undefined : { told: toldGateways(admin, answer, first['cluster']), listed: list() },
   };
 }
 

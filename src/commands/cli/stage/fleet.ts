@@ -1,10 +1,7 @@
 /** `ringfence stage --fleet`: changes the stage of all fences of a ring, across all processes. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import { EXIT, oneLine } from '../../../base/process/exit.ts';
-import { groups } from '../../../base/process/group-by.ts';
-import { type Block, paragraph } from '../../../base/terminal/layout.ts';
-import { print, Refusal } from '../../../base/terminal/print.ts';
+import { Refusal } from '../../../base/terminal/print.ts';
 import { type Text, toned } from '../../../base/terminal/text.ts';
 import { highestOrder, orderAfter, type StepOrder } from '../../../control/adoption/manual-step.ts';
 import { STAGES, type Stage } from '../../../core/policy/stage.ts';
@@ -24,11 +21,23 @@ import {
 } from '../client/admin.ts';
 import type { GatewayAt } from '../client/other-gateways.ts';
 import { type CheckedStep, isStarting } from './checked-step.ts';
-import { type Fleet, type FleetFlags, fleetOf, LIST_MS, lastOrderIn, type Member, nameOf } from './fleet-members.ts';
+import { type Fleet, type FleetFlags, fleetOf, LIST_MS, lastOrderIn, type Member, membersAt } from './fleet-members.ts';
+import {
+  type Answer,
+  finish,
+  type Goal,
+  linesOf,
+  type Round,
+  rowsOf,
+  type Said,
+  sayMember,
+  sayRound,
+  unguarded,
+} from './fleet-results.ts';
+import { effectsOfChange } from './objections.ts';
 import { listReasons } from './reasons.ts';
 import { remark, restartWarnings } from './remark.ts';
 import { withoutResolvedObjections } from './resolved-objections.ts';
-import { namedMembers } from './ring.ts';
 
 /**
  * The time limit for turning off filtering on all fences, counted from when the command has found them. With process
@@ -48,49 +57,13 @@ const GATEWAYS_FIRST_MS = LIST_MS + 500;
  */
 const STEP_MS = 10_000;
 
+/** The time limit for finding the members that joined while the command ran, and for changing their stage. */
+const NEWCOMERS_MS = 5_000;
+
 /** The delay before retrying a fence that was in the middle of a stage change. */
 const AGAIN_MS = 200;
 
 const THERE = toned('command', 'ringfence stage observe --force   # or accept, if the fence cannot run at observe');
-
-/**
- * The response of one admin API, with one entry per fence, or the reason why the request failed. `isRefusal` means that
- * a server at that address responded with an error.
- */
-type Answer = readonly Fields[] | { readonly why: string; readonly isRefusal: boolean };
-
-/** The responses to one request that was sent to the whole fleet. */
-interface Round {
-  /** Keyed by admin API URL. */
-  readonly answers: ReadonlyMap<string, Answer>;
-  readonly gateways: readonly GatewayAt[];
-}
-
-/** The criteria for evaluating the responses. */
-interface Goal {
-  /** The stages that count as success. A fence that reports any other stage counts as a failure. */
-  readonly stages: readonly unknown[];
-  /**
-   * Whether the command fails if a gateway with pods of the ring does not respond. If true, it fails even when the
-   * fences of those pods respond at the pods' own addresses.
-   */
-  readonly needsGateways: boolean;
-  /** Whether it is acceptable that nothing responds at the member's address. */
-  mayBeSilent(member: Member): boolean;
-  /** Whether the member is considered foreign, and therefore not contacted. */
-  isForeign(member: Member): boolean;
-}
-
-interface Said {
-  /** Whether the request succeeded. Also true if no fence of this ring runs at that address. */
-  readonly isOk: boolean;
-  readonly text: string;
-  /**
-   * Set if a fence evaluated the stage change and refused it. That fence would also refuse the command without
-   * `--fleet`.
-   */
-  readonly isRefusedStep?: true;
-}
 
 /**
  * The stages at which filtering counts as turned off. `accept` is included because a fence that must add or remove the
@@ -117,7 +90,7 @@ export async function openFleet(flags: FleetFlags, timeMs: number = OPEN_MS): Pr
   const untilMs = performance.now() + timeMs;
   const callAt = callsOf(flags, { label: fleet.label, stage: 'observe', force: true }, newOrder(fleet));
   const round = await askFleet(fleet, goal, (admin) => insist(callAt(admin), untilMs), GATEWAYS_FIRST_MS);
-  const said = sayRound(flags, fleet, goal, round);
+  const said = [...sayRound(flags, fleet, goal, round), ...(await changeNewcomers(flags, fleet, goal, round, callAt))];
   const rows = [...round.answers.values()].flatMap(rowsOf);
   const isPassedOn = fleet.gateways !== undefined && rows.length > 0 && said.some(({ isOk }) => !isOk);
   const follows = remark(
@@ -175,17 +148,56 @@ export async function checkFleet(stage: string, flags: FleetFlags, timeMs: numbe
     // A member that responded to the check has a fence, so it must also respond now.
     const mayBeSilent = (member: Member) =>
       goal.mayBeSilent(member) && !ready.includes(adminAt(member.address, fleet.admin));
-    const said = sayRound(flags, fleet, { ...goal, mayBeSilent }, { ...checked, answers });
+    const round = { ...checked, answers };
+    const said = [
+      ...sayRound(flags, fleet, { ...goal, mayBeSilent }, round),
+      ...(await changeNewcomers(flags, fleet, { ...goal, ...excused }, round, callAt)),
+    ];
     const moved = [...answers.values()].flatMap(rowsOf).filter(({ error }) => error === undefined);
     // A fence may warn that another fence is still at a higher stage (`fence_ahead`). Omit those warnings. By now, the
     // other fence has either changed to `stage` too, or is listed as a failure.
     return finish(said, 'FAILED', there, [
-      ...namedMembers('cuts off', withoutResolvedObjections(moved), 'fence_ahead'),
+      ...effectsOfChange(withoutResolvedObjections(moved), 'fence_ahead'),
       ...restartWarnings(moved),
     ]);
   };
   const fences = [...checked.answers.values()].flatMap(rowsOf);
   return { fences, reasons: linesOf(results, false), refusal: refusalOf(stage, results, there), take };
+}
+
+/**
+ * A fence that started just before the stage change has taken the ring's earlier stage, and may be missing from the
+ * list of members that the command started with. If it stayed at that stage, the other fences could cut it off. So list
+ * the members again, and send the same request to the new ones. A fence that starts later takes the new stage.
+ */
+async function changeNewcomers(
+  flags: FleetFlags,
+  fleet: Fleet,
+  goal: Goal,
+  round: Round,
+  callAt: (admin: string) => AdminCall,
+): Promise<readonly Said[]> {
+  // If the first process failed, the command reports that already.
+  if (rowsOf(round.answers.get(fleet.admin)).length === 0) return [];
+  const untilMs = performance.now() + NEWCOMERS_MS;
+  let members: readonly Member[];
+  try {
+    ({ members } = await membersAt(flags, fleet, NEWCOMERS_MS));
+  } catch (error) {
+    return [{ isOk: false, text: `members that joined during the change are unknown: ${whyUnanswered(error)}` }];
+  }
+  const known = new Set(fleet.members.map(({ address }) => address));
+  const newcomers = unguarded({ ...fleet, members }, round).filter(
+    (member) => !known.has(member.address) && !goal.isForeign(member),
+  );
+  const said: Said[] = [];
+  await askEach(newcomers, async (member) => {
+    const answer = await insist(callAt(adminAt(member.address, fleet.admin)), untilMs);
+    // A new pod can be listed before it gossips, and before its fence starts.
+    const hasNotStarted = member.name === undefined && 'why' in answer && !answer.isRefusal;
+    if (!hasNotStarted) said.push(sayMember(member, answer, goal));
+  });
+  return said;
 }
 
 function refusalOf(stage: string, results: readonly Said[], there: Text): Refusal | undefined {
@@ -265,22 +277,6 @@ async function askFleet(
   return { answers, gateways };
 }
 
-/** Returns the members that do not appear in any gateway's response. */
-function unguarded(fleet: Fleet, { answers, gateways }: Round): readonly Member[] {
-  if (fleet.gateways === undefined) return fleet.members;
-  const rows = [fleet, ...gateways].flatMap(({ admin = '' }) => rowsOf(answers.get(admin)));
-  const addresses = new Set(rows.flatMap((row) => listOf(row['addresses'])));
-  // Also match by name, because gateways on older Ringfence releases do not report their members' addresses.
-  const names = new Set(rows.flatMap(({ member }) => nameOf(member) ?? []));
-  return fleet.members.filter(
-    ({ name, address }) => !addresses.has(address) && !(name !== undefined && names.has(name)),
-  );
-}
-
-function rowsOf(answer: Answer | undefined): readonly Fields[] {
-  return answer === undefined || 'why' in answer ? [] : answer;
-}
-
 /** Never rejects. */
 async function ask(call: AdminCall): Promise<Answer> {
   try {
@@ -320,100 +316,4 @@ async function insist(call: AdminCall, untilMs: number): Promise<Answer> {
     await sleep(AGAIN_MS);
   }
   return answer;
-}
-
-/**
- * Prints the successes, and throws a Refusal that lists any failures. Keep the form `FAILED  NAME ADDRESS: WHY`, which
- * the kubectl plugin parses.
- */
-function finish(said: readonly Said[], head: string, there: Text, remarks: readonly Block[] = []): number {
-  print([...linesOf(said, true).map((line) => paragraph('', line, 4)), ...remarks]);
-  const failed = linesOf(said, false);
-  if (failed.length === 0) return EXIT.ok;
-  throw new Refusal([
-    ...failed.map((line) => paragraph(toned('bad', `${head}  `), line)),
-    ['run this command on each member that failed: ', there],
-  ]);
-}
-
-function linesOf(said: readonly Said[], isOk: boolean): readonly string[] {
-  return said.filter((row) => row.isOk === isOk).map(({ text }) => oneLine(text));
-}
-
-function sayRound(flags: FleetFlags, fleet: Fleet, goal: Goal, round: Round): readonly Said[] {
-  const { admin, more } = fleet;
-  const answerOf = (url = ''): Answer => round.answers.get(url) ?? { why: 'it was not contacted', isRefusal: false };
-  const sayRows = (answer: Answer, where: string) =>
-    rowsOf(answer).map((row) => sayFence(`${textOf(row['fence']) ?? 'this fence'} (${where})`, row, goal));
-  const first = answerOf(admin);
-  const isHere = admin === flags.admin;
-  // During a rolling update, a node has two gateways. The gateway that the leader reported may already have stopped.
-  const nodes = groups(round.gateways, ({ node }) => node).flatMap((ours): readonly Said[] => {
-    const [{ node, admin: url }] = ours;
-    const answer = answerOf(url);
-    if (!('why' in answer) || ours.some((one) => !('why' in answerOf(one.admin))))
-      return ours.flatMap((one) => sayRows(answerOf(one.admin), node));
-    // A gateway that the leader did not report might not have any pods of this ring, so the command does not require a
-    // response from it. If the gateway does have such a pod, the output line for that member shows the failure.
-    const isOk = !goal.needsGateways || !fleet.gateways?.told.some((one) => one.node === node);
-    return [{ isOk, text: `the gateway on ${node}: ${answer.why}` }];
-  });
-  const members = unguarded(fleet, round);
-  return [
-    ...('why' in first ? [{ isOk: false, text: `${isHere ? 'this fence' : admin}: ${first.why}` }] : []),
-    ...sayRows(first, isHere ? 'here' : admin),
-    ...nodes,
-    ...members
-      .filter((member) => !goal.isForeign(member))
-      .map((member) => sayMember(member, answerOf(adminAt(member.address, admin)), goal)),
-    ...members.filter(goal.isForeign).map((member) => ({
-      isOk: true,
-      text: `${whoText(member)}: skipped, because it seems to belong to another cluster`,
-    })),
-    ...(more > 0 ? [{ isOk: false, text: `${more} more members were not contacted` }] : []),
-  ];
-}
-
-function whoText({ name, address }: Member): string {
-  return name === undefined ? address : `${name} ${address}`;
-}
-
-function sayMember(asked: Member, answer: Answer, goal: Goal): Said {
-  const { name, isGone, whySkipped } = asked;
-  const who = whoText(asked);
-  if ('why' in answer) {
-    const skipped =
-      whySkipped === undefined || answer.isRefusal
-        ? ''
-        : ` (Gateways skip this pod, because it ${whySkipped}. No action is needed unless it has a fence.)`;
-    // An error response proves that something runs at the address, even if gossip reports the member as dead.
-    if (answer.isRefusal || !goal.mayBeSilent(asked)) return { isOk: false, text: `${who}: ${answer.why}${skipped}` };
-    return {
-      isOk: true,
-      text: `${who}: ${isGone ? 'dead or left' : 'not a member'} according to gossip, and no fence responds`,
-    };
-  }
-  if (answer.length === 0) return { isOk: true, text: `${who}: skipped, because its fence belongs to another cluster` };
-  // A fence that has not seen its app gossip yet does not know its member's name.
-  const own =
-    name === undefined
-      ? answer[0]
-      : (answer.find(({ member }) => nameOf(member) === name) ?? answer.find(({ member }) => member === null));
-  // The fences of one process change stage together, so a failure of any of them counts as a failure for this member.
-  const failed = [own ?? [], answer]
-    .flat()
-    .map((row) => sayFence(who, row, goal))
-    .find(({ isOk }) => !isOk);
-  if (failed !== undefined) return failed;
-  if (own !== undefined) return sayFence(who, own, goal);
-  return { isOk: isGone, text: `${who}: the fence at that address belongs to another member` };
-}
-
-function sayFence(who: string, row: Fields, { stages }: Goal): Said {
-  const { from, stage, error } = row;
-  if (isStarting(row))
-    return { isOk: true, text: `${who}: its app has not gossiped yet; the fence will start at the ring's stage` };
-  if (error !== undefined) return { isOk: false, text: `${who}: ${textOf(error)}`, isRefusedStep: true };
-  if (!stages.includes(stage)) return { isOk: false, text: `${who}: it reports stage ${textOf(stage) ?? 'none'}` };
-  return { isOk: true, text: from === stage ? `${who}: already at ${stage}` : `${who}: ${from} -> ${stage}` };
 }

@@ -3,7 +3,15 @@ import { type Block, paragraph } from '../../../base/terminal/layout.ts';
 import { toned } from '../../../base/terminal/text.ts';
 import { type Fields, textOf } from '../client/admin.ts';
 
-const TONES = { 'cuts off': 'bad', 'would cut off': 'bad', unknown: 'warn', warning: 'warn', note: 'dim' } as const;
+const TONES = {
+  'cuts off': 'bad',
+  'would cut off': 'bad',
+  'may cut off': 'warn',
+  'skipped check': 'warn',
+  unknown: 'warn',
+  warning: 'warn',
+  note: 'dim',
+} as const;
 
 export type RemarkKind = keyof typeof TONES;
 

@@ -2,17 +2,16 @@
 
 import { EXIT } from '../../../base/process/exit.ts';
 import { groupBy } from '../../../base/process/group-by.ts';
-import { type Block, paragraph } from '../../../base/terminal/layout.ts';
+import { paragraph } from '../../../base/terminal/layout.ts';
 import { print, Refusal } from '../../../base/terminal/print.ts';
 import { toned } from '../../../base/terminal/text.ts';
-import type { ObjectionCode } from '../../../control/adoption/readiness/readiness.ts';
-import { againstLines, type Fields, fieldsOf, listOf, textOf } from '../client/admin.ts';
-import { type RemarkKind, remark, restartWarnings } from './remark.ts';
+import { againstLines, type Fields, textOf } from '../client/admin.ts';
+import { effectsOfChange, reasonsForRefusal } from './objections.ts';
+import { restartWarnings } from './remark.ts';
 import { withoutResolvedObjections } from './resolved-objections.ts';
 
-/** The output names up to NAMES_MAX fences in one line, and lists up to LINES_MAX members. It only counts the rest. */
+/** The output names this many fences in one line, and only counts the rest. */
 const NAMES_MAX = 3;
-const LINES_MAX = 20;
 
 /**
  * Prints the result of a stage change. `rows` is the response from /api/v1/stage, with one row for each fence. Throws a
@@ -26,14 +25,14 @@ export function sayRing(stage: string, rows: readonly Fields[]): number {
     from === now ? `already at ${textOf(now)}` : `${textOf(from)} -> ${textOf(now)}`,
   );
   const said = [...ways].map(([way, ours]) => `${ring}: ${way}, ${ours.length} of ${rows.length} fences on this node`);
-  const cutOff = namedMembers('cuts off', withoutResolvedObjections(went));
+  const cutOff = effectsOfChange(withoutResolvedObjections(went));
   print([...said.map((line) => toned('good', line)), ...cutOff, ...restartWarnings(went)]);
   if (refused.length === 0) return EXIT.ok;
   const reasons = groupBy(refused, reasonOf);
   throw new Refusal([
     toned('bad', `ringfence: ${ring}: ${refused.length} of ${rows.length} fences did not change to ${stage}`),
     ...[...reasons].map(([why, ours]) => paragraph('  ', `${namesOf(ours)}: ${why}`, 4)),
-    ...namedMembers('would cut off', refused),
+    ...reasonsForRefusal(refused),
   ]);
 }
 
@@ -46,26 +45,6 @@ function reasonOf({ error, cuts, unknown }: Fields): string {
   const [first] = [...againstLines(cuts), ...againstLines(unknown)];
   const at = first === undefined ? -1 : why.indexOf(first.text);
   return at < 0 ? why : why.slice(0, at).replace(/[:;] $/, '');
-}
-
-/**
- * Lists each member once, even if several fences report it. The list starts with the members that the stage change
- * would cut off.
- */
-export function namedMembers(what: RemarkKind, rows: readonly Fields[], outdated?: ObjectionCode): readonly Block[] {
-  const lines = (key: string, head: RemarkKind) =>
-    rows
-      .flatMap((row) => listOf(row[key]))
-      .filter((objection) => outdated === undefined || fieldsOf(objection)['code'] !== outdated)
-      .map((objection) => {
-        const { code, name, address, port } = fieldsOf(objection);
-        const [line] = againstLines([objection]);
-        return [JSON.stringify([code, name, address, port]), remark(head, line?.text ?? '')] as const;
-      });
-  // Deduplicate by code and member, because the figures in the text differ between fences.
-  const all = [...new Map([...lines('cuts', what), ...lines('unknown', 'unknown')]).values()];
-  const more = all.length - LINES_MAX;
-  return [...all.slice(0, LINES_MAX), ...(more > 0 ? [`  and ${more} more`] : [])];
 }
 
 function namesOf(rows: readonly Fields[]): string {

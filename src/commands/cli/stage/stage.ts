@@ -11,7 +11,6 @@ import type { WriteToken } from '../../../report/admin/auth.ts';
 import {
   AdminRefusal,
   adoptionFences,
-  againstLines,
   callAdmin,
   fieldsOf,
   listOf,
@@ -23,7 +22,8 @@ import { type CheckedStep, type CheckStep, isStarting } from './checked-step.ts'
 import { dryRun } from './dry-run.ts';
 import { checkFleet, openFleet, stepFleet } from './fleet.ts';
 import { keyOf } from './fleet-members.ts';
-import { type RemarkKind, remark, restartWarnings } from './remark.ts';
+import { effectsOfChange, reasonsForRefusal } from './objections.ts';
+import { remark, restartWarnings } from './remark.ts';
 import { sayRing } from './ring.ts';
 import { waitForStage } from './wait.ts';
 
@@ -94,7 +94,8 @@ async function stepHere(stage: Stage, flags: StageFlags): Promise<number> {
   const [name, before, to] = [fence, from, now].map((part) => oneLine(String(part)));
   print([
     before === to ? `${name}: already at ${to}` : toned('good', `${name}: ${before} -> ${to}`),
-    ...named('cuts off', cuts, unknown, againstTotal),
+    ...effectsOfChange([{ cuts, unknown }]),
+    ...unlisted(cuts, unknown, againstTotal),
     ...noted(notes),
     ...restartWarnings([fieldsOf(answer)]),
   ]);
@@ -136,18 +137,18 @@ async function ask(call: Parameters<typeof callAdmin>[0]): Promise<unknown> {
     const { against, unknown, againstTotal, notes } = fieldsOf(error.answer);
     const lines = [
       toned('bad', error.message),
-      ...named('would cut off', against, unknown, againstTotal),
+      ...reasonsForRefusal([{ cuts: against, unknown }]),
+      ...unlisted(against, unknown, againstTotal),
       ...noted(notes),
     ];
     throw new Refusal(lines, { cause: error });
   }
 }
 
-/** Returns one line per member in the response, and a count of the members that it omits. */
-function named(what: RemarkKind, cuts: unknown, unknown: unknown, total: unknown): Block[] {
-  const lines = [...rows(what, cuts), ...rows('unknown', unknown)];
-  const more = typeof total === 'number' ? total - lines.length : 0;
-  return more > 0 ? [...lines, `  and ${more} more`] : lines;
+/** Counts the objections that the response omits. */
+function unlisted(cuts: unknown, unknown: unknown, total: unknown): Block[] {
+  const more = typeof total === 'number' ? total - listOf(cuts).length - listOf(unknown).length : 0;
+  return more > 0 ? [`  the fence did not list ${more} more`] : [];
 }
 
 /**
@@ -159,8 +160,4 @@ function noted(notes: unknown): Block[] {
     const text = textOf(note);
     return text === undefined ? [] : [remark('note', text)];
   });
-}
-
-function rows(what: RemarkKind, value: unknown): Block[] {
-  return againstLines(value).map(({ text }) => remark(what, text));
 }

@@ -172,7 +172,7 @@ export function readiness(to: Stage, situation: Situation): Step {
     : to === stage
       ? []
       : [...stepDownRingObjections(to, situation), ...stepDownObjections(to, ours, situation)];
-  const against = distinct(rows).sort(mostCertainFirst);
+  const against = withNameWarnings(distinct(rows), ours).sort(mostCertainFirst);
   const unmarked = exposedByStep(to, situation);
   const waitMs = longestWait(against);
   return {
@@ -281,6 +281,16 @@ function distinct(rows: readonly Objection[]): Objection[] {
       rows.map((row) => [JSON.stringify([row.code, row.name, row.address, row.port, row.text]), row]),
     ).values(),
   ];
+}
+
+/** A member with an unexpected name blocks a stage change like any other, but the user may want to cut it off. */
+function withNameWarnings(against: readonly Objection[], members: readonly Evidence[]): Objection[] {
+  const misnamed = new Set(members.flatMap(({ name, isMisnamed }) => (isMisnamed && name !== undefined ? name : [])));
+  return against.map((objection) =>
+    objection.name !== undefined && misnamed.has(objection.name)
+      ? { ...objection, text: `${objection.text}. Its name does not match admit.names, so it may be foreign` }
+      : objection,
+  );
 }
 
 function mostCertainFirst(a: Objection, b: Objection): number {

@@ -281,6 +281,44 @@ t.test('a step is taken by all fences, and waits for no foreigner and nobody who
   t.equal(stagesOf(here, b), 'accept accept');
 });
 
+/** A fence at `stage` that learns of `newcomers` only once its own stage has changed. */
+function meetingNewcomers(stage: Stage, newcomers: readonly Evidence[]): RecordedFence {
+  const fence = fenceOf('a-1', {}, stage);
+  const evidence = () => [at('b-1', 2), ...(fence.stage() === stage ? [] : newcomers)];
+  const learning = changed(fence, { adoption: { evidence: { evidence, situation: () => situation(evidence()) } } });
+  return { ...fence, ...learning };
+}
+
+t.test('a member that joins while the command runs changes its stage too', async (t) => {
+  for (const [from, to] of [
+    ['observe', 'enforce'],
+    ['enforce', 'observe'],
+  ] as const) {
+    const port = await freePort();
+    const notStarted = dnsRow({ address: '127.0.0.4' });
+    const fences = [
+      meetingNewcomers(from, [at('c-1', 3), notStarted]),
+      fenceOf('b-1', {}, from),
+      fenceOf('c-1', {}, from),
+    ];
+    for (const [i, fence] of fences.entries()) await listen(t, i + 1, port, fence);
+    const flags = { admin: `http://127.0.0.1:${port}`, token: TOKEN, force: true };
+    const { code, stdout } = await outputOf(t, () =>
+      to === 'observe' ? openFleet(flags, PATIENCE_MS) : stepFleet(to, flags, PATIENCE_MS),
+    );
+    t.equal(stagesOf(...fences), `${to} ${to} ${to}`);
+    t.equal(code, 0);
+    t.equal(stdout.split('\n')[2], `c-1 127.0.0.3: ${from} -> ${to}`);
+  }
+});
+
+t.test('the command fails if it cannot reach a member that joined meanwhile', async (t) => {
+  const port = await freePort();
+  await listen(t, 1, port, meetingNewcomers('enforce', [at('c-1', 3)]));
+  await listen(t, 2, port, fenceOf('b-1'));
+  matches(t, await openAll(t, port), { code: 1, stderr: [/^FAILED {2}c-1 127\.0\.0\.3: /, String] });
+});
+
 t.test('no fence steps if one refuses, is silent, or is too old to check', async (t) => {
   const port = await freePort();
   const here = knowing(

@@ -105,7 +105,7 @@ t.test('stage: a refusal names whom it would cut, force says whom it cuts', asyn
     stdout: [
       'traces: accept -> label',
       '  cuts off: tempo-ingester-3 127.0.3.7: drops labelled pings (its fence is at observe)',
-      '  unknown: 127.0.0.9: is in DNS, but has never appeared in gossip',
+      '  may cut off: 127.0.0.9: is in DNS, but has never appeared in gossip',
       outsider,
       '',
     ].join('\n'),

@@ -599,3 +599,10 @@ t.test("gossip from a dead member's address blocks enforce, but is not known to 
     said('enforce', situation([row({ name: 'b', state, unlabelled })], { stage: 'label' }))[0];
   t.strictSame([readinessWith('alive'), readinessWith('dead')], ['unsafe', 'unknown']);
 });
+
+t.test('an objection says if its member does not match admit.names', async (t) => {
+  const rows = [row({ name: 'ours', admitted: false }), row({ name: 'other', admitted: false, isMisnamed: true })];
+  const { against } = readiness('accept', situation(rows, { stage: 'observe' }));
+  const warned = against.filter(({ text }) => text.includes('admit.names, so it may be foreign'));
+  t.strictSame([against.length, warned.map(({ name }) => name)], [2, ['other']]);
+});

@@ -1,0 +1,162 @@
+/** Evaluates and prints the responses to the requests of `ringfence stage --fleet`. */
+
+import { EXIT, oneLine } from '../../../base/process/exit.ts';
+import { groups } from '../../../base/process/group-by.ts';
+import { type Block, paragraph } from '../../../base/terminal/layout.ts';
+import { print, Refusal } from '../../../base/terminal/print.ts';
+import { type Text, toned } from '../../../base/terminal/text.ts';
+import { adminAt, type Fields, listOf, textOf } from '../client/admin.ts';
+import type { GatewayAt } from '../client/other-gateways.ts';
+import { isStarting } from './checked-step.ts';
+import { type Fleet, type FleetFlags, type Member, nameOf } from './fleet-members.ts';
+
+/**
+ * The response of one admin API, with one entry per fence, or the reason why the request failed. `isRefusal` means that
+ * a server at that address responded with an error.
+ */
+export type Answer = readonly Fields[] | { readonly why: string; readonly isRefusal: boolean };
+
+/** The responses to one request that was sent to the whole fleet. */
+export interface Round {
+  /** Keyed by admin API URL. */
+  readonly answers: ReadonlyMap<string, Answer>;
+  readonly gateways: readonly GatewayAt[];
+}
+
+/** The criteria for evaluating the responses. */
+export interface Goal {
+  /** The stages that count as success. A fence that reports any other stage counts as a failure. */
+  readonly stages: readonly unknown[];
+  /**
+   * Whether the command fails if a gateway with pods of the ring does not respond. If true, it fails even when the
+   * fences of those pods respond at the pods' own addresses.
+   */
+  readonly needsGateways: boolean;
+  /** Whether it is acceptable that nothing responds at the member's address. */
+  mayBeSilent(member: Member): boolean;
+  /** Whether the member is considered foreign, and therefore not contacted. */
+  isForeign(member: Member): boolean;
+}
+
+export interface Said {
+  /** Whether the request succeeded. Also true if no fence of this ring runs at that address. */
+  readonly isOk: boolean;
+  readonly text: string;
+  /**
+   * Set if a fence evaluated the stage change and refused it. That fence would also refuse the command without
+   * `--fleet`.
+   */
+  readonly isRefusedStep?: true;
+}
+
+/** Returns the members that do not appear in any gateway's response. */
+export function unguarded(fleet: Fleet, { answers, gateways }: Round): readonly Member[] {
+  if (fleet.gateways === undefined) return fleet.members;
+  const rows = [fleet, ...gateways].flatMap(({ admin = '' }) => rowsOf(answers.get(admin)));
+  const addresses = new Set(rows.flatMap((row) => listOf(row['addresses'])));
+  // Also match by name, because gateways on older Ringfence releases do not report their members' addresses.
+  const names = new Set(rows.flatMap(({ member }) => nameOf(member) ?? []));
+  return fleet.members.filter(
+    ({ name, address }) => !addresses.has(address) && !(name !== undefined && names.has(name)),
+  );
+}
+
+export function rowsOf(answer: Answer | undefined): readonly Fields[] {
+  return answer === undefined || 'why' in answer ? [] : answer;
+}
+
+/**
+ * Prints the successes, and throws a Refusal that lists any failures. Keep the form `FAILED  NAME ADDRESS: WHY`, which
+ * the kubectl plugin parses.
+ */
+export function finish(said: readonly Said[], head: string, there: Text, remarks: readonly Block[] = []): number {
+  print([...linesOf(said, true).map((line) => paragraph('', line, 4)), ...remarks]);
+  const failed = linesOf(said, false);
+  if (failed.length === 0) return EXIT.ok;
+  throw new Refusal([
+    ...failed.map((line) => paragraph(toned('bad', `${head}  `), line)),
+    ['run this command on each member that failed: ', there],
+  ]);
+}
+
+export function linesOf(said: readonly Said[], isOk: boolean): readonly string[] {
+  return said.filter((row) => row.isOk === isOk).map(({ text }) => oneLine(text));
+}
+
+export function sayRound(flags: FleetFlags, fleet: Fleet, goal: Goal, round: Round): readonly Said[] {
+  const { admin, more } = fleet;
+  const answerOf = (url = ''): Answer => round.answers.get(url) ?? { why: 'it was not contacted', isRefusal: false };
+  const sayRows = (answer: Answer, where: string) =>
+    rowsOf(answer).map((row) => sayFence(`${textOf(row['fence']) ?? 'this fence'} (${where})`, row, goal));
+  const first = answerOf(admin);
+  const isHere = admin === flags.admin;
+  // During a rolling update, a node has two gateways. The gateway that the leader reported may already have stopped.
+  const nodes = groups(round.gateways, ({ node }) => node).flatMap((ours): readonly Said[] => {
+    const [{ node, admin: url }] = ours;
+    const answer = answerOf(url);
+    if (!('why' in answer) || ours.some((one) => !('why' in answerOf(one.admin))))
+      return ours.flatMap((one) => sayRows(answerOf(one.admin), node));
+    // A gateway that the leader did not report might not have any pods of this ring, so the command does not require a
+    // response from it. If the gateway does have such a pod, the output line for that member shows the failure.
+    const isOk = !goal.needsGateways || !fleet.gateways?.told.some((one) => one.node === node);
+    return [{ isOk, text: `the gateway on ${node}: ${answer.why}` }];
+  });
+  const members = unguarded(fleet, round);
+  return [
+    ...('why' in first ? [{ isOk: false, text: `${isHere ? 'this fence' : admin}: ${first.why}` }] : []),
+    ...sayRows(first, isHere ? 'here' : admin),
+    ...nodes,
+    ...members
+      .filter((member) => !goal.isForeign(member))
+      .map((member) => sayMember(member, answerOf(adminAt(member.address, admin)), goal)),
+    ...members.filter(goal.isForeign).map((member) => ({
+      isOk: true,
+      text: `${whoText(member)}: skipped, because it seems to belong to another cluster`,
+    })),
+    ...(more > 0 ? [{ isOk: false, text: `${more} more members were not contacted` }] : []),
+  ];
+}
+
+function whoText({ name, address }: Member): string {
+  return name === undefined ? address : `${name} ${address}`;
+}
+
+export function sayMember(asked: Member, answer: Answer, goal: Goal): Said {
+  const { name, isGone, whySkipped } = asked;
+  const who = whoText(asked);
+  if ('why' in answer) {
+    const skipped =
+      whySkipped === undefined || answer.isRefusal
+        ? ''
+        : ` (Gateways skip this pod, because it ${whySkipped}. No action is needed unless it has a fence.)`;
+    // An error response proves that something runs at the address, even if gossip reports the member as dead.
+    if (answer.isRefusal || !goal.mayBeSilent(asked)) return { isOk: false, text: `${who}: ${answer.why}${skipped}` };
+    return {
+      isOk: true,
+      text: `${who}: ${isGone ? 'dead or left' : 'not a member'} according to gossip, and no fence responds`,
+    };
+  }
+  if (answer.length === 0) return { isOk: true, text: `${who}: skipped, because its fence belongs to another cluster` };
+  // A fence that has not seen its app gossip yet does not know its member's name.
+  const own =
+    name === undefined
+      ? answer[0]
+      : (answer.find(({ member }) => nameOf(member) === name) ?? answer.find(({ member }) => member === null));
+  // The fences of one process change stage together, so a failure of any of them counts as a failure for this member.
+  const failed = [own ?? [], answer]
+    .flat()
+    .map((row) => sayFence(who, row, goal))
+    .find(({ isOk }) => !isOk);
+  if (failed !== undefined) return failed;
+  if (own !== undefined) return sayFence(who, own, goal);
+  return { isOk: isGone, text: `${who}: the fence at that address belongs to another member` };
+}
+
+function sayFence(who: string, row: Fields, { stages }: Goal): Said {
+  const { from, stage, error } = row;
+  if (isStarting(row))
+    return { isOk: true, text: `${who}: its app has not gossiped yet; the fence will start at the ring's stage` };
+  if (error !== undefined) return { isOk: false, text: `${who}: ${textOf(error)}`, isRefusedStep: true };
+  if (!stages.includes(stage)) return { isOk: false, text: `${who}: it reports stage ${textOf(stage) ?? 'none'}` };
+  return { isOk: true, text: from === stage ? `${who}: already at ${stage}` : `${who}: ${from} -> ${stage}` };
+}
