@@ -11,7 +11,11 @@ import type { NetworkNamespaces } from './node/network-namespaces.ts';
 import type { CniResult, NodeAddresses } from './node/node-addresses.ts';
 import { qualifiedName } from './survey.ts';
 
+/** A pod from the pod list, or from an EndpointSlice, whose UIDs the gateway does not keep. */
+type ListedPod = PodAddresses & { readonly uid?: string };
+
 interface Move {
+  readonly uid: string | undefined;
   /** The addresses that the API server reported last. */
   readonly from: readonly string[];
   readonly to: readonly string[];
@@ -20,7 +24,7 @@ interface Move {
 export class MovedPods {
   readonly #addresses: Pick<NodeAddresses, 'readPods'>;
   readonly #namespaces: Pick<NetworkNamespaces, 'find'>;
-  /** Keyed by `namespace/name`, because an EndpointSlice has no UIDs. It has at most one entry for each known pod. */
+  /** Keyed by `namespace/name`, because not every entry has a UID. It has at most one entry for each known pod. */
   readonly #moves = new Map<string, Move>();
   #isReading = false;
 
@@ -30,9 +34,10 @@ export class MovedPods {
   }
 
   /** Returns the pod's current addresses. The API server takes precedence as soon as it reports a change. */
-  addressesOf(pod: PodAddresses): readonly string[] {
+  addressesOf(pod: ListedPod): readonly string[] {
     const move = this.#moves.size === 0 ? undefined : this.#moves.get(qualifiedName(pod));
-    return move !== undefined && isDeepStrictEqual(move.from, pod.addresses) ? move.to : pod.addresses;
+    if (move === undefined || isReplacement(pod, move)) return pod.addresses;
+    return isDeepStrictEqual(move.from, pod.addresses) ? move.to : pod.addresses;
   }
 
   /** Returns the slices with their pods' current addresses. A slice without a moved pod stays the same object. */
@@ -49,18 +54,18 @@ export class MovedPods {
     return this.#moves.size === 0;
   }
 
-  has(pod: PodAddresses): boolean {
+  has(pod: ListedPod): boolean {
     return this.#moves.has(qualifiedName(pod));
   }
 
   /** Records where a pod was found. `pod` is what the API server reported. Returns whether the pod has moved. */
-  record(pod: PodAddresses, found: readonly string[]): boolean {
+  record(pod: ListedPod, found: readonly string[]): boolean {
     const known = this.addressesOf(pod);
     if (found.length === 0 || found.some((address) => known.includes(address))) return false;
     // The fence of a dual-stack pod confirms one address at a time.
     const foundEarlier = known === pod.addresses ? [] : known;
     const ofOtherFamily = foundEarlier.filter((address) => found.every((one) => isIPv6(one) !== isIPv6(address)));
-    this.#moves.set(qualifiedName(pod), { from: pod.addresses, to: [...ofOtherFamily, ...found] });
+    this.#moves.set(qualifiedName(pod), { uid: pod.uid, from: pod.addresses, to: [...ofOtherFamily, ...found] });
     return true;
   }
 
@@ -68,13 +73,17 @@ export class MovedPods {
    * Drops the moves that the API server has caught up with. That can take long after an outage, because the kubelet
    * must report the new address first. `listed` has every entry of the pod list and of the EndpointSlices.
    */
-  dropOutdated(listed: readonly PodAddresses[]): void {
+  dropOutdated(listed: readonly ListedPod[]): void {
     const stale = new Set(listed.filter((pod) => this.addressesOf(pod) !== pod.addresses).map(qualifiedName));
+    for (const pod of listed) {
+      const move = this.#moves.get(qualifiedName(pod));
+      if (move !== undefined && isReplacement(pod, move)) stale.delete(qualifiedName(pod));
+    }
     for (const name of this.#moves.keys()) if (!stale.has(name)) this.#moves.delete(name);
   }
 
   /** Call it regularly during an outage, with the node's own pods. Resolves with whether any has moved. */
-  async checkLocalPods(pods: readonly PodAddresses[]): Promise<boolean> {
+  async checkLocalPods(pods: readonly ListedPod[]): Promise<boolean> {
     if (this.#isReading || pods.length === 0) return false;
     this.#isReading = true;
     const results = await this.#addresses.readPods();
@@ -83,7 +92,7 @@ export class MovedPods {
   }
 
   /** A result can outlive its network namespace, and its address can then pass to another pod. */
-  #addressesIn(results: readonly CniResult[], pod: PodAddresses): readonly string[] {
+  #addressesIn(results: readonly CniResult[], pod: ListedPod): readonly string[] {
     const isOwn = ({ namespace, name }: CniResult): boolean => namespace === pod.namespace && name === pod.name;
     const assigned = results.filter(isOwn).flatMap(({ addresses }) => addresses);
     const existing = assigned.filter((address) => this.#namespaces.find([address]) !== undefined);
@@ -91,4 +100,9 @@ export class MovedPods {
     const unshared = existing.filter((address) => !ofOthers.has(address));
     return unshared.length > 0 ? unshared : existing;
   }
+}
+
+/** A StatefulSet's new pod has the name of the one that moved, and can get its old address. */
+function isReplacement({ uid }: ListedPod, move: Move): boolean {
+  return uid !== undefined && move.uid !== undefined && uid !== move.uid;
 }
