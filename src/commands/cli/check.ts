@@ -179,7 +179,7 @@ export function formatReport(report: CheckReport, context: string | undefined): 
   return [
     headlineOf(report, context === undefined ? '' : ` in ${context}`),
     ...(rings.length === 0 ? [] : ['', ...rings.flatMap(ringLines)]),
-    ...scopeLines(rings),
+    ...scopeLines(report),
     ...(unchecked.length === 0 ? [] : ['', UNCHECKED_HEAD, ...unchecked.map(item)]),
     ...(harmless.length < strays.length ? [UNCHECKED_HINT] : []),
     ...(harmless.length === 0 ? [] : ['', STRAYS_HEAD, ...harmless.map(item)]),
@@ -191,12 +191,15 @@ export function formatReport(report: CheckReport, context: string | undefined): 
 }
 
 /** Returns the lines that tell the user what was not checked for the rings that passed. */
-function scopeLines(rings: readonly RingCheck[]): Block[] {
+function scopeLines({ rings, gateway }: CheckReport): Block[] {
   const passed = rings.filter(({ verdict }) => verdict === 'well');
   if (passed.length === 0) return [];
   // A ring has a stage only if its GossipRing was read and gateways fence all of its members.
   const unguarded = passed.filter(({ stage, members }) => stage === null && members > 1).map(({ ring }) => ring);
-  const ports = `Blocked gossip ports cannot be ruled out in ${someOf(unguarded)}. To detect blocked ports, the check needs to read the ring's GossipRing, and gateways must fence every member.`;
+  const ports =
+    gateway.fit === 'installed'
+      ? `Blocked gossip ports cannot be ruled out in ${someOf(unguarded)}. To detect blocked ports, the check needs to read the ring's GossipRing, and gateways must fence every member.`
+      : `Without gateways, the check does not test for blocked gossip ports in ${someOf(unguarded)}. This needs no action.`;
   return [
     '',
     'Only gossip and hash rings were checked, not whether the apps work.',
@@ -218,8 +221,8 @@ function removalLines({ notes, command }: Removal): Block[] {
 
 function gatewayLines({ rings, unchecked, gateway, pendingGateways }: CheckReport): Block[] {
   // A ring without fences is healthy only if its members verify a cluster label.
-  const labelled = rings.filter(({ verdict, stage }) => verdict === 'well' && stage === null);
-  const isProtected = rings.length > 0 && labelled.length === rings.length + unchecked.length;
+  const areAllLabelled = rings.every(({ verdict, stage }) => verdict === 'well' && stage === null);
+  const isProtected = rings.length > 0 && areAllLabelled && unchecked.length === 0;
   const waiting = `Gateways are installed, but cannot start on ${count(pendingGateways.length, 'node')}.`;
   return [
     ...(isProtected && gateway.fit !== 'installed' ? [OPTIONAL_GATEWAYS] : []),

@@ -91,7 +91,7 @@ MERGED   c.default  1 member
 healthy  a.default  2 members, label 'a?[2J'
 
 Only gossip and hash rings were checked, not whether the apps work.
-Blocked gossip ports cannot be ruled out in a.default. To detect blocked ports, the check needs to read the ring's GossipRing, and gateways must fence every member.
+Without gateways, the check does not test for blocked gossip ports in a.default. This needs no action.
 
 docs/start/check.md explains what to do about each verdict.
 
@@ -151,6 +151,12 @@ t.test('blocked ports are mentioned only for a ring of several members without a
   t.equal(code, 0);
   matches(t, stdout, /^Only gossip and hash rings were checked, not whether the apps work\.$/m);
   lacks(t, stdout, 'Blocked');
+});
+
+t.test('with gateways, blocked ports are not ruled out in a ring without a GossipRing', async (t) => {
+  const gateway = played(gatewayPod('node-1', { status: READY }));
+  const { check } = await prepare(t, { pods: [...ring('a', 2), gateway], gossiprings: [] });
+  matches(t, (await check()).stdout, /^Blocked gossip ports cannot be ruled out in a\.default\./m);
 });
 
 t.test('a check that cannot run says why', async (t) => {
