@@ -659,7 +659,7 @@ const ROWS = {
       text:
         facts.who.length === 0
           ? "The fence has just started. It learns the members from the app's next push/pull, usually within a minute."
-          : `${unproven(facts)} The fence has just started, so check again in a minute.`,
+          : `The ring has ${some(facts.alive, 'member')}. A fence has just started and is still confirming them, so check again in a minute.`,
       short: 'Discovering members',
     }),
   },

@@ -168,12 +168,13 @@ function nextLines(next: unknown, step: unknown, ring: RingOverview | undefined)
   const { to, readiness } = fieldsOf(next);
   const offered = ring?.ladder.advice.kind === 'safe' && readiness === 'safe' ? ring.ladder.next : null;
   const isDue = offered !== null && offered.to === to && !offered.auto;
+  const advice = isDue ? (offered.viaGossipRing ?? offered) : undefined;
   const wait = readiness === 'unknown' ? ring?.ladder.next?.wait : undefined;
   const verdict = `${textOf(to)} is ${READINESS[String(readiness)] ?? 'unknown'}`;
   return [
     row('next', toned(readinessTone(readiness), wait === undefined ? verdict : `${verdict} (${wait})`)),
     ...stepLines(step ?? next, NAME_WIDTH + 3),
-    ...(isDue ? [row('', [`${offered.lead} `, toned('command', offered.command)])] : []),
+    ...(advice === undefined ? [] : [row('', [`${advice.lead} `, toned('command', advice.command)])]),
   ];
 }
 

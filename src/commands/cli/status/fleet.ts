@@ -136,7 +136,11 @@ async function printRings(flags: StatusFlags, here: GatewayFences, node: unknown
     printReport(undefined, [[figures, ...missingLines(missing, missing.length)], ...parts, ...remote]);
   } else {
     const verdict = judged.length === 1 && unreached.length === 0 ? judged[0]?.verdict : undefined;
-    const head = [figures, ...missingLines(missing, MISSING_MAX)];
+    const head = [
+      figures,
+      ...missingLines(missing, MISSING_MAX),
+      ...awayLines(overview?.away, Date.now(), textOf(node)),
+    ];
     printReport(verdict, [head, ...fleetSummary(judged, verdict), ...remote]);
   }
   return flags.exitCode === true ? exitCodeOf(overview, flags, { rings: judged }) : EXIT.ok;

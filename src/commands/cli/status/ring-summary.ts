@@ -130,15 +130,17 @@ function memberLines({ ring, fences }: ShownRing): Block[] {
   ];
 }
 
-function deniedLines({ outsiders, knocks, ladder }: RingOverview): Block[] {
+function deniedLines({ outsiders, knocks, ladder, merge }: RingOverview): Block[] {
   if (outsiders.total === 0) return [];
   const who = ({ name, address, cluster }: UnknownPeer) =>
     `${name === null ? '' : `${name} `}${address} (${cluster === null ? 'no label' : `member of ${cluster}`})`;
   const senders = `Traffic from ${namesText(outsiders.rows.map(who), outsiders.total)}`;
   if (outsiders.rows.every(({ letIn }) => letIn === 0)) return [line('rejected', `${senders}.`)];
   if (knocks.kind === 'let_in' && ladder.stage === 'observe') {
-    const advice = 'Some of this traffic was allowed, because observe does not filter. Advance to accept to reject it.';
-    return [line(toned('warn', 'allowed'), `${senders}. ${advice}`)];
+    const outcome = 'Some of this traffic was allowed, because observe does not filter.';
+    // A merged ring has its own repair, and accept may be unsafe for it.
+    const advice = merge === null ? ' Advance to accept to reject it.' : '';
+    return [line(toned('warn', 'allowed'), `${senders}. ${outcome}${advice}`)];
   }
   const outcome = knocks.kind === 'let_in' ? 'allowed' : 'rejected';
   return [line(outcome, `${senders}. Some of this traffic was allowed while the ring was at observe.`)];
@@ -155,12 +157,10 @@ function nextLines(shown: ShownRing, isTroubled: boolean, isOnly: boolean): Bloc
   if (next === null) return ring.ladder.stage === 'enforce' ? [] : [line('next', sentenceOf(advice))];
   const [waitsFor] = fences.flatMap(({ adoption }) => textOf(fieldsOf(adoption)['waitsFor']) ?? []);
   const isDue = advice.kind === 'safe' && !next.auto;
+  const { lead, command } = next.viaGossipRing ?? next;
   const notes = next.notes.map((note) => line('', [toned('dim', 'note: '), note]));
   return [
-    line('next', [
-      stepText(next, advice.kind, isTroubled),
-      isDue ? [` ${next.lead} `, toned('command', next.command)] : '',
-    ]),
+    line('next', [stepText(next, advice.kind, isTroubled), isDue ? [` ${lead} `, toned('command', command)] : '']),
     ...obstacleLines(next, detailFlags),
     ...(isOnly ? bounded(notes, notes.length, detailFlags) : notesPointer(next, detailFlags)),
     ...(next.auto

@@ -56,12 +56,13 @@ function urgencyOf({ verdict, merge, problems, ladder }: RingOverview): number {
 
 /**
  * Formats a warning that a fence was recently down. Older Ringfence releases do not report downtime, so `away` may be
- * undefined.
+ * undefined. `node` names the gateway's node in a report that covers several nodes.
  */
-export function awayLines(away: DowntimeOverview | null | undefined, nowMs: number): Block[] {
+export function awayLines(away: DowntimeOverview | null | undefined, nowMs: number, node?: string): Block[] {
   if (away === null || away === undefined) return [];
   const ago = agoText(away.until, nowMs);
-  return [paragraph('', [toned('warn', 'FENCE DOWNTIME'), `: ${away.head}, until ${ago}. ${away.text}`], 2)];
+  const where = node === undefined ? '' : ` on ${node}`;
+  return [paragraph('', [toned('warn', 'FENCE DOWNTIME'), `${where}: ${away.head}, until ${ago}. ${away.text}`], 2)];
 }
 
 function agoText(time: string, nowMs: number): string {
@@ -104,7 +105,9 @@ function nextCell(ring: RingOverview): Text {
  * stage change come first.
  */
 function memberTable({ members }: RingOverview, rowsMax: number): Block[] {
-  const rows = members.rows.slice(0, rowsMax).map(memberRow);
+  // A single further member takes no more space than the line that would count it.
+  const shown = members.total === rowsMax + 1 ? members.total : rowsMax;
+  const rows = members.rows.slice(0, shown).map(memberRow);
   if (rows.length === 0) return [];
   const more = members.total - rows.length;
   const heads = ['MEMBER', 'ADDRESS', 'STATE', 'BELONGS', 'FENCE'];

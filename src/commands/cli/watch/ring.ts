@@ -113,10 +113,11 @@ function ladderLines({ stage, rungs, advice, next }: Ladder): Block[] {
   );
   const notes = next.notes.map((note) => paragraph(toned('dim', '  note     '), note));
   const isDue = advice.kind === 'safe' && !next.auto;
+  const { lead, command } = next.viaGossipRing ?? next;
   return [
     ...lines,
     ...against,
     ...notes,
-    ...(isDue ? [paragraph('', [`${next.lead} `, toned('command', next.command)], 2)] : []),
+    ...(isDue ? [paragraph('', [`${lead} `, toned('command', command)], 2)] : []),
   ];
 }

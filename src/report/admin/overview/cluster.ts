@@ -75,6 +75,8 @@ export interface StepOverCluster extends RingStep {
    * than this node does. The texts are escaped.
    */
   readonly elsewhere: readonly { readonly key: string; readonly cuts: boolean; readonly text: string }[];
+  /** The ring's GossipRing, if no target stage has been configured or set manually. */
+  readonly withoutTarget: ClusterRing['object'];
 }
 
 /**
@@ -86,19 +88,20 @@ export function stepOverCluster(
   gateway: GatewayState | undefined,
 ): StepOverCluster | undefined {
   if (next === undefined) return undefined;
-  const { next: all, silentNodes = [] } = clusterRings(gateway).find((ring) => ring.id === id) ?? {};
+  const { next: all, silentNodes = [], object, goal } = clusterRings(gateway).find((ring) => ring.id === id) ?? {};
+  const withoutTarget = goal === undefined ? object : undefined;
   // Waiting does not help while a node is unresponsive, so no wait time is shown.
   const waitMs = silentNodes.length > 0 ? undefined : next.waitMs;
   const isWorse =
     all !== undefined && all.readiness !== 'safe' && next.readiness !== 'unsafe' && all.readiness !== next.readiness;
-  if (!isWorse || all.stage !== next.to) return { ...next, waitMs, elsewhere: [] };
+  if (!isWorse || all.stage !== next.to) return { ...next, waitMs, elsewhere: [], withoutTarget };
   const here = new Set(next.against.map(({ objection }) => objectionKey(objection)));
   const elsewhere = (all.against.length === 0 ? [UNCONFIRMED] : all.against)
     .map((text, i) => ({ ...(all.objections?.[i] ?? { key: withoutFigures(text), cuts: false }), text }))
     .filter(({ key, cuts }) => cuts || !here.has(key))
     .sort((a, b) => Number(b.cuts) - Number(a.cuts));
   const againstTotal = Math.max(all.againstTotal, next.againstTotal + elsewhere.length);
-  return { ...next, readiness: all.readiness, waitMs: undefined, againstTotal, elsewhere };
+  return { ...next, readiness: all.readiness, waitMs: undefined, againstTotal, elsewhere, withoutTarget };
 }
 
 /** Returns this node's rings, plus the rings that exist only on other nodes. */

@@ -1,8 +1,10 @@
 /** The parts of the overview that describe the fences themselves, and a gateway's pods. */
 
 import type { Marks } from '../../../control/adoption/readiness/marks.ts';
+import { spanText } from '../../../control/adoption/readiness/texts.ts';
 import type { FenceState } from '../../../control/fence/state.ts';
 import {
+  BRIEF_DOWNTIME_SHOWN_MS,
   downtimeOf,
   isLong,
   kernelText,
@@ -72,7 +74,9 @@ export function aboutAbsences(fences: readonly FenceState[]): DowntimeOverview |
     head: capitalised(`${whoWasText(away, fences.length)} down ${lengthText(away)}`),
     text: sentences(
       `The process was stopped, frozen or starved of CPU. Meanwhile ${kernelText(away, figure)}.`,
-      isLong(away) && 'Check for restarts, and check the memory and CPU limits.',
+      isLong(away)
+        ? 'Check for restarts, and check the memory and CPU limits.'
+        : `No action is needed unless it recurs. This notice clears after ${spanText(BRIEF_DOWNTIME_SHOWN_MS)}.`,
     ),
     until: time(clock, away.endMs),
   };

@@ -364,6 +364,11 @@ export interface NextStep {
    */
   readonly command: string;
   /**
+   * Replaces `lead` and `command` in displays if the ring has a GossipRing, and no target stage yet. This command sets
+   * the target stage, and runs wherever `kubectl` does.
+   */
+  readonly viaGossipRing?: { readonly lead: string; readonly command: string };
+  /**
    * The body of a `POST /api/v1/stage` request that does the same as `command`. The request needs the headers
    * `content-type: application/json` and `authorization: Bearer TOKEN`. If the server refuses, it responds with `{
    * error }` and a status of 400 or higher.

@@ -142,7 +142,22 @@ function nextOf(ring: RingReading, step: StepOverCluster, target: CommandTarget)
     ...(step.waitMs !== undefined && { wait: waitText(step.waitMs) }),
     lead: leadOf(step, target.isGateway, isFleet, admin),
     command: words.map(shellWord).join(' '),
+    ...(step.withoutTarget !== undefined && { viaGossipRing: viaGossipRing(step.withoutTarget) }),
     request: { stage: to, ...whom },
+  };
+}
+
+/** The same command as in docs/install/kubernetes.md. */
+function viaGossipRing({
+  namespace,
+  name,
+}: {
+  readonly namespace: string;
+  readonly name: string;
+}): Pick<NextStep, 'lead' | 'command'> {
+  return {
+    lead: 'To advance to enforce, one safe step at a time, run:',
+    command: `kubectl patch gossipring -n ${shellWord(namespace)} ${shellWord(name)} --type=merge -p '{"spec": {"stage": "enforce"}}'`,
   };
 }
 

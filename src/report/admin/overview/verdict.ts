@@ -3,6 +3,8 @@
  * foreign traffic. Each ring has a verdict, and an overall verdict covers all rings of the process.
  */
 
+import { spanText } from '../../../control/adoption/readiness/texts.ts';
+import { FOREIGN_TUPLE_MS } from '../../../core/gossip/merge/foreign-table.ts';
 import { lowestOf, type Stage } from '../../../core/policy/stage.ts';
 import { type Finding, found, rowOf, worstFirst } from '../../findings/finding.ts';
 import type { RingReading } from '../../findings/reading.ts';
@@ -17,6 +19,8 @@ const OPEN = {
   label: 'Unlabelled foreign members could still join.',
   enforce: '',
 } as const;
+
+const ALARMS_EXPIRE = `An alarm clears by itself, ${spanText(FOREIGN_TUPLE_MS)} after the last gossip about its member.`;
 
 /**
  * Returns the headline of the first finding that has one. `findings` must be sorted by rank. This function also appends
@@ -38,7 +42,7 @@ export function ringVerdict(findings: readonly Finding[], ring: RingReading, kno
   const alarms = some(ring.alarms.length, 'merge alarm is still active', 'merge alarms are still active');
   const text = sentences(
     verdict.text,
-    ring.alarms.length > 0 && `${alarms}, but no known foreign member is alive in the ring now.`,
+    ring.alarms.length > 0 && `${alarms}, but no known foreign member is alive in the ring now. ${ALARMS_EXPIRE}`,
     (knocks.kind !== 'none' || kind === 'own') && knocks.text,
     kind === 'no_merge_seen' && knocks.kind !== 'let_in' && OPEN[ring.lowest.stage],
   );

@@ -43,8 +43,8 @@ export function Advance({ next, isNextAction, takesToken, isLive }: AdvanceProps
       {next !== null && (
         <details open={isNextAction}>
           <summary>How to advance to {next.to}</summary>
-          <p class="aside soft">{next.lead}</p>
-          <Command text={next.command} />
+          <p class="aside soft">{(next.viaGossipRing ?? next).lead}</p>
+          <Command text={(next.viaGossipRing ?? next).command} />
           {takesToken && (
             <form onSubmit={onSubmit}>
               <label>

@@ -90,6 +90,15 @@ t.test('a brief absence is told for minutes and then only counted, and a long on
   });
 });
 
+t.test('the status of all gateways shows a brief downtime, and says that it needs no action', async (t) => {
+  const { stdout } = await ringfence(['status', '--fleet', '--admin', await serve(t, heldGateway({ ms: 3_500 }))]);
+  matches(
+    t,
+    stdout,
+    /^FENCE DOWNTIME on node-1: 60 fences were down for 4 s, .* No action is needed .* after 5 min\.$/m,
+  );
+});
+
 t.test('watch says it once on the screen, and in a pipe once for each absence', async (t) => {
   const first = await overview(heldGateway({ ms: 125_000 }));
   const said = /60 fences were down for 125 s\. The downtime ended at \d\d:\d\d:\d\d UTC\./;

@@ -99,6 +99,13 @@ t.test('members that block the step or have no fence are named, and the rest is 
   matches(t, text, /^ {2}and 34 more members; see --fleet --verbose$/m);
 });
 
+t.test('the member table never hides a single row', async (t) => {
+  const fence = fedFence({ members: 7 });
+  const text = await status(t, processOf(fence));
+  t.equal(text.match(/^ {2}prod-\d +10\./gm)?.length, 7);
+  lacks(t, text, 'more member');
+});
+
 t.test('a gateway says each thing once for its 60 fences', async (t) => {
   const text = await status(t, heldGateway({ ms: 125_000, unmarked: [1, 2, 3, 4, 5] }));
   t.strictSame(text.match(/FENCE DOWNTIME|NO DSCP MARKS/g), ['FENCE DOWNTIME', 'NO DSCP MARKS']);

@@ -157,7 +157,7 @@ t.test('what is not known is not called own', async (t) => {
   matches(t, await verdictOf(withoutRules), /^no_merge_seen/, 'it has just joined, at enforce');
   withoutRules.pass(MINUTE_MS);
   matches(t, await verdictOf(withoutRules), /^unsure: It is unknown whether/);
-  matches(t, await verdictOf(fence), /^no_merge_seen: Discovering the members .* confirms that new belongs/);
+  matches(t, await verdictOf(fence), /^no_merge_seen: Discovering the members .* is still confirming them/);
   fence.pass(MINUTE_MS);
   matches(t, await verdictOf(fence), /^no_merge_seen: .* confirms that new belongs/);
   fence.hear(alive('far', '10.9.0.1'));
