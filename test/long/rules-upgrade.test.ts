@@ -65,7 +65,10 @@ t.test('an upgrade and a rollback lose no member', { skip }, async (t) => {
     t.equal(count(control, 'leave'), 0, `${when}: the control ring is whole`);
     t.equal(count(ring, 'leave'), 0, `${when}: no member was declared dead`);
   };
-  const hasCurrentRules = (host: Host) => host.exec('nft', ['list', 'ruleset']).includes('chain from_peer');
+  // The kernel gives new handles to a table or rule that is replaced, even by an identical one.
+  const handlesOf = (host: Host) => host.exec('nft', ['--handle', 'list', 'ruleset']).match(/# handle \d+/g);
+  const chainsOf = (host: Host) => host.exec('nft', ['list', 'ruleset']).match(/chain \S+/g);
+  const releasedChains = hosts.map(chainsOf);
 
   for (const [step, dist] of [
     ['upgrade', current],
@@ -74,10 +77,12 @@ t.test('an upgrade and a rollback lose no member', { skip }, async (t) => {
     for (const host of hosts) {
       await start(host, dist, false);
       await expectWhole(host, `${step} of the fence of ${host.name}`);
+      const handles = handlesOf(host);
       await start(host, dist);
-      t.equal(hasCurrentRules(host), dist === current, `${step}: the rules of ${host.name} were replaced`);
+      t.strictNotSame(handlesOf(host), handles, `${step}: the rules of ${host.name} were replaced`);
       await expectWhole(host, `${step} of the rules of ${host.name}`);
     }
   }
+  t.strictSame(hosts.map(chainsOf), releasedChains, 'the rollback leaves no chain behind');
   t.comment(`suspicions: ${count(ring, 'suspect')} in the fenced ring, ${count(control, 'suspect')} in the control`);
 });
