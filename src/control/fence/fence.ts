@@ -219,9 +219,9 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
       admission.change(admitted);
       await this.setRules({ admission: admission.rules() });
     }
-    const labels = { secondLabel: next.secondLabel, isLabelShared: next.isLabelShared };
-    if (!isDeepStrictEqual(Object.values(labels), [this.#config.secondLabel, this.#config.isLabelShared])) {
-      this.#config = { ...this.#config, ...labels };
+    const { secondLabel, isLabelShared } = next;
+    if (!isDeepStrictEqual(secondLabel, this.#config.secondLabel) || isLabelShared !== this.#config.isLabelShared) {
+      this.#config = { ...this.#config, secondLabel, isLabelShared };
       await this.#applyPolicy();
     }
     const request = this.#pendingStage.requestFor(next, this.#config, machine);
@@ -343,9 +343,16 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
       now,
       windowMs: this.config.memory.windowMs,
       watchedValues: () => [
-        ...[this.config, this.rules.current, this.ring.leader.stages().join()],
-        ...[this.adoption.admission.listed(), this.adoption.admission.optional().size, this.#repairs.vetoed().length],
-        ...[gossip?.changes(), gossip?.appLabel(), this.path.appUp(), this.path.unmarked?.()],
+        this.config,
+        this.rules.current,
+        this.ring.leader.stages().join(),
+        this.adoption.admission.listed(),
+        this.adoption.admission.optional().size,
+        this.#repairs.vetoed().length,
+        gossip?.changes(),
+        gossip?.appLabel(),
+        this.path.appUp(),
+        this.path.unmarked?.(),
       ],
       isBusy: () =>
         isAdvancing(this, this.adoption.machine) ||

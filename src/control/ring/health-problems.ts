@@ -118,10 +118,10 @@ function ownWrongAddress(
   const advertised = gossip?.appAddress();
   if (name === undefined || advertised === undefined) return [];
   const others = adoption.evidence.evidence();
-  const isWrong = isHostLocal(advertised)
-    ? others.some(({ address }) => !isHostLocal(address))
-    : !adoption.own.has(advertised) &&
-      (lacksAcks || (!others.some(isAliveOrSuspect) && adoption.missing().some(({ isApart }) => isApart)));
+  const hasRemoteMembers = others.some(({ address }) => !isHostLocal(address));
+  const isSplit = (): boolean => !others.some(isAliveOrSuspect) && adoption.missing().some(({ isApart }) => isApart);
+  const isUnreachable = (): boolean => !adoption.own.has(advertised) && (lacksAcks || isSplit());
+  const isWrong = isHostLocal(advertised) ? hasRemoteMembers : isUnreachable();
   // Our app may advertise the same address as another member that is already reported for a wrong address. In that
   // case, report our app as well, but only if the address is not on the allowlist.
   const isShared =

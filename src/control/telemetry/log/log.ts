@@ -284,10 +284,12 @@ export function createSampler(): Sampler {
     flush() {
       takeFirstLine = createLineBudget();
       const takeSummary = createLineBudget();
-      const active = [...entries].filter(([key, { pending }]) => pending > 0 || !entries.delete(key));
-      active.sort(([, a], [, b]) => b.pending - a.pending);
+      for (const [key, { pending }] of entries) {
+        if (pending === 0) entries.delete(key);
+      }
+      const busiestFirst = [...entries.values()].sort((a, b) => b.pending - a.pending);
       const lines: SampleLine[] = [];
-      for (const [, entry] of active) {
+      for (const entry of busiestFirst) {
         const { fence, last, pending } = entry;
         entry.pending = 0;
         if (takeSummary(fence)) {

@@ -75,7 +75,11 @@ export async function testDelivery(calls: Syscalls, member: string): Promise<str
   const peer = parseAddress(member) as Uint8Array;
   const family = isV4Mapped(peer) ? 4 : 6;
   const sockets: number[] = [];
-  const open = () => sockets[sockets.push(calls.socket(family, SOCK_DGRAM)) - 1] as number;
+  const open = (): number => {
+    const socket = calls.socket(family, SOCK_DGRAM);
+    sockets.push(socket);
+    return socket;
+  };
   try {
     // Connecting a UDP socket only looks up the route. That reveals the local address that this host uses to gossip
     // with the member.
