@@ -1,6 +1,6 @@
 /**
  * Sums up a fence's absences. An absence is a period in which the fence was unresponsive, so that the kernel fallback
- * (a set of nftables rules) filtered the gossip instead.
+ * filtered the gossip instead.
  */
 import type { Absence, Absences } from './contract.ts';
 

@@ -94,8 +94,8 @@ export interface FenceRules {
    */
   readonly starting: boolean;
   /**
-   * Addresses that gossip or other evidence identifies as members or as foreign members. The kernel fallback (the
-   * nftables rules that filter gossip while the fence is down) uses these addresses in addition to the allowlist.
+   * Addresses that gossip or other evidence identifies as members or as foreign members. The kernel fallback uses these
+   * addresses in addition to the allowlist.
    */
   readonly addresses?: KnownAddresses | undefined;
   /** Whether connections between members bypass the fence (control/fence/kernel-path.ts). */

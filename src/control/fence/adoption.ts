@@ -281,9 +281,9 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
 
 /**
  * Returns the addresses from which no DSCP marks arrive, or undefined if that is unknown. Fences set these marks on
- * their gossip. The kernel fallback (the nftables rules that forward gossip while the fence is down) uses them to
- * detect reassigned addresses. The app's own addresses are left out, because members at those addresses are reached
- * over loopback. Loopback traffic has no DSCP marks, and bypasses the kernel fallback.
+ * their gossip. The kernel fallback uses them to detect reassigned addresses. The app's own addresses are left out,
+ * because members at those addresses are reached over loopback. Loopback traffic has no DSCP marks, and bypasses the
+ * kernel fallback.
  */
 function marksReport(
   mode: FenceConfig['mode'],

@@ -133,8 +133,7 @@ function snapshotOf(
     const sentTo = traffic().filter(({ lastSentMs }) => isRecent(lastSentMs));
     // Also include the addresses that the app tried to join, but that the local fence rejected as reassigned
     // (`peer_changed`). Such an address may still belong to a real member whose own fence is down. That member's kernel
-    // fallback (the nftables rules that take over from a fence) may drop our pings, so the address only appears to have
-    // been reassigned.
+    // fallback may drop our pings, so the address only appears to have been reassigned.
     const withheld = rejections.filter(({ reason, lastMs }) => reason === 'peer_changed' && isRecent(lastMs));
     return [...sentTo, ...withheld.map(({ peer }) => peer)];
   };

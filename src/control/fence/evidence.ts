@@ -158,10 +158,7 @@ export interface FenceEvidence extends AdoptionEvidence {
    * only if it has recently sent our cluster label.
    */
   leaversNeedingLabelProof(): ReadonlySet<string>;
-  /**
-   * Returns which addresses the kernel fallback allows and which it must block. The kernel fallback is the set of
-   * nftables rules that forward gossip while the fence is down.
-   */
+  /** Returns which addresses the kernel fallback allows and which it must block. */
   knownAddresses(): KnownAddresses;
   /**
    * A dual-stack member is listed with two addresses, but gossips at only one. Returns whether `address` is the unused

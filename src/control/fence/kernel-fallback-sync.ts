@@ -1,7 +1,4 @@
-/**
- * The kernel fallback is the set of nftables rules that forward gossip while the fence is down. This file keeps its
- * list of allowed addresses up to date.
- */
+/** Keeps the kernel fallback's list of allowed addresses up to date. */
 import { isDeepStrictEqual } from 'node:util';
 import type { KnownAddresses } from '../../proxy/contract.ts';
 import type { RingMemory } from '../adoption/state-file.ts';

@@ -1,8 +1,7 @@
 /**
- * Computes the addresses for the kernel fallback (the nftables rules that forward gossip while a fence is down). The
- * fallback allows the addresses that DNS or the API server lists, and this module adjusts that list in two ways.
- * `members` adds the alive members from gossip that are on the allowlist or have sent the ring's label. `foreign`
- * blocks listed addresses that the fence knows to be foreign.
+ * Computes the addresses for the kernel fallback. The fallback allows the addresses that DNS or the API server lists,
+ * and this module adjusts that list in two ways. `members` adds the alive members from gossip that are on the allowlist
+ * or have sent the ring's label. `foreign` blocks listed addresses that the fence knows to be foreign.
  */
 
 import { isAliveOrSuspect } from '../../core/gossip/members.ts';

@@ -8,8 +8,8 @@ import type { Situation } from '../adoption/readiness/situation.ts';
  */
 export function reasonsToPing({ address, changedMs, fence }: Evidence, { stage, marks, evidence }: Situation): string {
   // A member from which no DSCP marks have arrived is pinged, so that it sends a marked response. The kernel fallback
-  // (the nftables rules that forward gossip while the fence is down) needs those marks to recognise the member. But if
-  // half of the members or more lack marks, the network is clearing them, and a ping would not help.
+  // needs those marks to recognise the member. But if half of the members or more lack marks, the network is clearing
+  // them, and a ping would not help.
   const lacksMarks = marks?.unmarked.has(address) === true && marks.unmarked.size < evidence.length / 2;
   return [stage, changedMs, fence?.outcome === 'fence' && fence.stage, lacksMarks].join();
 }

@@ -6,7 +6,7 @@ import type { FenceConfig } from '../../inputs/config/resolve.ts';
 
 /**
  * Returns the size of the app's state, if it recently used more than the fraction `share` of a limit. Undefined if the
- * shield (the exploit filter) is off, because the fence then has no size limits.
+ * shield is off, because the fence then has no size limits.
  */
 export function largeStateOf(
   share: number,

@@ -27,8 +27,8 @@ export interface AddressOwnersOptions {
   /** Returns the members that gossip lists at the address, whether alive or gone. */
   at(address: string): readonly ProbeTarget[];
   /**
-   * Whether the address recently belonged to an idle pod, which is a pod that does not use its gossip port. Such a pod
-   * is not a member, so it cannot respond to a ping. Only its fence can prove that the pod still has the address.
+   * Whether the address recently belonged to an idle pod. Such a pod is not a member, so it cannot respond to a ping.
+   * Only its fence can prove that the pod still has the address.
    */
   wasIdle(address: string): boolean;
   readonly probeIdentity: IdentityProbe;

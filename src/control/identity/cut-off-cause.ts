@@ -176,8 +176,8 @@ function causeOf(
     return { cause: { code: 'unfenced', endsAt: unfencedTable.endsAt }, isApp: false };
   if (hasAliveMember) return undefined;
   if (fence === 'none' && reply === 'hangs' && shouldHaveFence(suspicion)) {
-    // The peer's fence is down. Its kernel fallback (nftables rules) forwards gossip only for the members that the
-    // peer's fence already knew. So if our app is new to the ring, report that our app is cut off, and not the peer.
+    // The peer's fence is down. Its kernel fallback forwards gossip only for the members that the peer's fence already
+    // knew. So if our app is new to the ring, report that our app is cut off, and not the peer.
     const isNewcomer = isAppIsolated && guarded === undefined;
     return { cause: { code: 'fence_away', ...(isNewcomer && { address }) }, isApp: isNewcomer };
   }

@@ -13,17 +13,16 @@ import type { SourceAnswer } from './resolver.ts';
 const FIRST_LIST_MS = 1_500;
 
 /**
- * How long to wait for a sibling to get an address after it has been scheduled. A sibling is a pod of the same release
- * as the members, but without the member label. The wait is limited because most siblings never gossip, and a pod may
- * stay pending forever.
+ * How long to wait for a sibling to get an address after it has been scheduled. The wait is limited because most
+ * siblings never gossip, and a pod may stay pending forever.
  */
 export const SIBLING_EXPECTED_MS = 60_000;
 
 export interface RingMember {
   readonly pod: Pick<Pod, 'addresses'> & Partial<Pick<Pod, 'uid' | 'node'>>;
   /**
-   * `siblingOf` is set for a sibling (a pod of the same release without the member label). A sibling is a member only
-   * if it listens on the gossip port. Only the gateway on the sibling's node can see whether it does.
+   * `siblingOf` is set for a sibling. A sibling is a member only if it listens on the gossip port. Only the gateway on
+   * the sibling's node can see whether it does.
    */
   readonly origin?: { readonly siblingOf?: unknown };
   /** The pod's gossip ports, each with the name of its ring. */

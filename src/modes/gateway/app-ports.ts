@@ -51,8 +51,7 @@ export class AppPorts {
   #runningSinceMs: number | undefined;
   #notReadyAtMs = Number.NEGATIVE_INFINITY;
   /**
-   * Whether the pod is a sibling that is still starting. A sibling is a pod in the same Helm release as some members,
-   * but without the Kubernetes label that marks members. It may gossip too.
+   * Whether the pod is a sibling that is still starting. It may gossip too.
    *
    * A pod without a readiness probe becomes ready before its app listens. So a sibling counts as starting until it has
    * been ready for START_WITHIN_MS.
@@ -136,8 +135,8 @@ export class AppPorts {
   }
 
   /**
-   * A sibling is a pod that was selected only because it is in the same Helm release as some members. Returns true for
-   * a sibling that has never been seen listening on a gossip port of its rings. Such a pod is not a member.
+   * Returns true for a sibling that has never been seen listening on a gossip port of its rings. Such a pod is not a
+   * member.
    */
   isNonMemberSibling({ origin }: PodFacts): boolean {
     return origin?.siblingOf?.every(({ port }) => this.#isOpen.get(port) !== true) ?? false;
@@ -154,8 +153,7 @@ export class AppPorts {
 
   /**
    * Returns the plan without the fences that the pod does not need:
-   * - A sibling is a pod that was selected only because it is in the same Helm release as some members. It normally
-   *   gets a fence only once it listens on the gossip port.
+   * - A sibling normally gets a fence only once it listens on the gossip port.
    * - A pod of an app that Ringfence recognises gets its fence immediately. It loses the fence if it becomes ready
    *   without listening. For example, Alertmanager does not listen if it has only one replica. If it gossips on
    *   another port, it keeps the fence, so that its ring can report that.
@@ -182,9 +180,8 @@ export class AppPorts {
   #needsFence(pod: Pod, origin: PodFacts['origin'], port: number, mayOpen: boolean): boolean {
     if (this.#http2.has(port)) return false;
     const isOpen = this.#isOpen.get(port);
-    // A sibling is a pod that was selected only because it is in the same Helm release as some members. It normally
-    // gets a fence only once it listens on the port. But if the sibling matches KNOWN_APPS, the webhook delays its app
-    // until the fence exists. Such a sibling therefore needs a fence while it is starting.
+    // A sibling normally gets a fence only once it listens on the port. But if it matches KNOWN_APPS, the webhook
+    // delays its app until the fence exists. Such a sibling therefore needs a fence while it is starting.
     if (origin?.siblingOf !== undefined) return isOpen === true || (this.#isStarting && knownAppOf(pod) !== undefined);
     return origin?.app === undefined || origin.app.hasIdlePods === true || isOpen !== false || mayOpen;
   }

@@ -36,8 +36,8 @@ const OWNER = { fence: 'ringfence-gateway' };
 
 /**
  * The minimum interval between two installations of a pod's nftables rules. The gateway reinstalls the rules if they
- * lack the kernel fallback (the rules that handle gossip while a fence is down). The interval doubles while the
- * fallback stays unavailable, for example because kernel modules are missing.
+ * lack the kernel fallback. The interval doubles while the fallback stays unavailable, for example because kernel
+ * modules are missing.
  */
 const REINSTALL_INTERVAL_MS = 30_000;
 const REINSTALL_INTERVAL_MAX_MS = 3_600_000;

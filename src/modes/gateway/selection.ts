@@ -2,8 +2,7 @@
  * Decides which pods a gateway treats as members, and why. No I/O.
  *
  * If a selector is configured, the members are the pods that match it. Otherwise the members are the pods that have
- * MEMBER_LABEL or match the table KNOWN_APPS, together with their siblings. A sibling is a pod with the same app name,
- * Helm release and namespace as a member.
+ * MEMBER_LABEL or match the table KNOWN_APPS, together with their siblings.
  *
  * A ring keeps the name that it got when a gateway first discovered it. Once the ring is above `observe`, the pods that
  * were discovered for it also stay in it (app-namings.ts).
@@ -161,7 +160,7 @@ function knownAppPods({ pods }: App): readonly (readonly [Pod, PodOrigin])[] {
   });
 }
 
-/** Plans the app's members and their siblings (the app's other pods, which may also gossip). */
+/** Plans the app's members and their siblings. */
 function planApp<One extends PlannedMember>(
   app: App,
   naming: Naming,

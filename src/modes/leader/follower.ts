@@ -310,8 +310,8 @@ function stepBackFacts(ring: Ring, report: RingReport): Pick<ReportedRing, 'unfe
   );
   // Whether the ring's stage can be lowered without harming this member. The member must be a pod of the ring. If it
   // has a running fence, the leader must control that fence. If the fence's admin port refuses connections, the fence
-  // is down, which is no obstacle. The member's gossip then goes through the kernel fallback (nftables rules), which
-  // works with every stage.
+  // is down, which is no obstacle. The member's gossip then goes through the kernel fallback, which works with every
+  // stage.
   const isCompatible = ({ address, listed, fence }: Evidence) =>
     listed &&
     (ring.leader.fencesAt(address) !== undefined ||

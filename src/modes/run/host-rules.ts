@@ -16,9 +16,8 @@ import { loadSyscalls } from '../../proxy/transparent/syscalls.ts';
 import { interceptOptionsOf } from './intercept-options.ts';
 
 /**
- * How often the fence polls two cheap indicators of damage to its rules. The first is whether the kernel fallback (the
- * nftables rules that handle gossip while the fence is down) is still installed. The second is whether a routing rule
- * has changed.
+ * How often the fence polls two cheap indicators of damage to its rules. The first is whether the kernel fallback is
+ * still installed. The second is whether a routing rule has changed.
  */
 export const POLL_INTERVAL_MS = 100;
 /**

@@ -19,8 +19,8 @@ export interface TransparentOptions {
   readonly marks?: Marks | undefined;
   readonly tcpSource: TcpSource;
   /**
-   * The settings of the kernel fallback (the nftables rules that forward gossip while the fence is down). If undefined,
-   * the fence does not use the fallback: it renews no lease and sends no commands to the kernel.
+   * The settings of the kernel fallback. If undefined, the fence does not use the fallback: it renews no lease and
+   * sends no commands to the kernel.
    */
   readonly hold?: HoldSettings | undefined;
   /** The app's network namespace. */

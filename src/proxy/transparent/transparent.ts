@@ -345,7 +345,7 @@ export function engineEvents(
       context.onFault({ code: 'worker_died', message });
       // Throw an uncaught exception, so that the process exits and is restarted. This works in any program that embeds
       // this code. The `ringfence` command also flushes its log, and exits with code 1. Until the restart, the kernel
-      // fallback (the nftables rules for a fence that is down) handles gossip.
+      // fallback handles gossip.
       setImmediate(() => {
         throw new Error(message);
       });

@@ -1,6 +1,6 @@
 /**
- * The findings about the kernel fallback (the nftables rules that handle gossip while a fence is down), for one or more
- * fences. They report recent downtime, and what the ring would lose while a fence is down.
+ * The findings about the kernel fallback, for one or more fences. They report recent downtime, and what the ring would
+ * lose while a fence is down.
  */
 import type { Marks } from '../../control/adoption/readiness/marks.ts';
 import { membersText } from '../../control/adoption/readiness/texts.ts';

@@ -46,8 +46,7 @@ export function reasonOccurs(
   const { config } = fence;
   const readable = transport === 'native' || transport === 'dskit' || transport === 'alertmanager';
   const connection = kind === 'stream' || transport === 'dskit' || transport === 'alertmanager';
-  // The shield (the filter for harmful messages) checks everything that the app receives, including responses on
-  // streams that the app dialled.
+  // The shield checks everything that the app receives, including responses on streams that the app dialled.
   const reachesApp = direction === 'inbound' || kind === 'stream';
   switch (reason) {
     case 'label_empty':

@@ -1,8 +1,7 @@
 /**
- * A fence sets a DSCP mark on the gossip that it sends. The kernel fallback (the nftables rules that forward gossip
- * while a fence is down) uses the marks to recognise the ring's traffic (docs/design/hold.md). This file checks whether
- * each member's gossip arrives with the mark. If marks are missing, it works out what would go wrong while a fence is
- * down. No I/O.
+ * A fence sets a DSCP mark on the gossip that it sends. The kernel fallback uses the marks to recognise the ring's
+ * traffic (docs/design/hold.md). This file checks whether each member's gossip arrives with the mark. If marks are
+ * missing, it works out what would go wrong while a fence is down. No I/O.
  */
 
 import { type Stage, wireLabelMode } from '../../../core/policy/stage.ts';

@@ -44,8 +44,8 @@ const FIX_SENDER = 'fix the sender, because no setting allows this traffic';
 const raise = (limit: string): string => `raise limits.${limit}, or ${NO_SHIELD}`;
 
 /**
- * Maps each rejection reason of the shield (the exploit filter) to the limit that causes it. Only limits that a reload
- * can change are listed.
+ * Maps each rejection reason of the shield to the limit that causes it. Only limits that a reload can change are
+ * listed.
  */
 const RELOADABLE_LIMITS: Partial<Record<Reason, keyof StreamShieldLimits>> = {
   shield_bad_length: 'userStateBytes',
@@ -242,9 +242,9 @@ function isRejectedAgain(frames: RejectedFrames, ownMs: number, { admission, pol
   const state: FrameState =
     MALFORMED_REASONS.find((malformed) => malformed === reason) ??
     (labelState === 'opaque' ? 'opaque' : labelState === 'own' || labelsNow ? 'own' : 'none');
-  // The shield (the exploit filter) sees only frames that have passed the label and peer checks. So for a frame that
-  // the shield rejected, those checks need not be repeated. The same applies to `hold_limit`, which limits the streams
-  // that are buffered for the shield.
+  // The shield sees only frames that have passed the label and peer checks. So for a frame that the shield rejected,
+  // those checks need not be repeated. The same applies to `hold_limit`, which limits the streams that are buffered for
+  // the shield.
   if (reason === 'hold_limit' || SHIELD_REASONS.some((one) => one === reason)) {
     // The frames would still be rejected if the shield is on and the limit that they exceeded has not been raised.
     // Assume that any increase is enough. If the new limit is still too low, the next push/pull records a new

@@ -36,7 +36,7 @@ export interface Situation {
   readonly rejected: readonly RejectedTraffic[];
   /** The joins that would be rejected if they were repeated (joins.ts). */
   readonly joins?: readonly IndirectJoin[] | undefined;
-  /** Set if the app's state exceeds a size limit of the shield (the exploit filter). */
+  /** Set if the app's state exceeds a size limit of the shield. */
   readonly oversizeState?: LargeState | undefined;
   /** Set if the local app's outbound gossip bypasses the fence. Describes the cause and the fix. */
   readonly whyBypassed?: string | undefined;
@@ -80,7 +80,7 @@ export interface Situation {
   readonly dnsUnknown: readonly Source[];
   /**
    * Which members' DSCP marks reach this fence. Undefined if that is not known yet, or if the fence has no kernel
-   * fallback (the nftables rules that forward gossip while the fence is down).
+   * fallback.
    */
   readonly marks?: MarksReport | undefined;
 }

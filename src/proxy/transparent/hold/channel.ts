@@ -1,7 +1,4 @@
-/**
- * The kernel fallback is the set of nftables rules that handle gossip while a fence is down. This module has the
- * sockets through which one fence sends commands ("orders") to those rules (messages.ts).
- */
+/** The sockets through which one fence sends commands ("orders") to the kernel fallback (messages.ts). */
 import { parseAddress } from '../../../core/protocol/address.ts';
 import { LOOPBACK } from '../kernel/self-test.ts';
 import { sockaddr } from '../sockaddr.ts';

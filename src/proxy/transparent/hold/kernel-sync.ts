@@ -1,6 +1,6 @@
 /**
- * The kernel fallback (rules.ts) forwards gossip while the fence is down. It needs a copy of the member list, and
- * on/off flags (FACTS) that describe how the fence behaves. This file keeps both up to date.
+ * The kernel fallback (rules.ts) needs a copy of the member list, and on/off flags (FACTS) that describe how the fence
+ * behaves. This file keeps both up to date.
  *
  * The kernel fallback recognises the ring's traffic by a DSCP mark that fences set on their gossip. This file also
  * finds the members whose gossip arrives without that mark.

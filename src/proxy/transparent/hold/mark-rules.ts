@@ -1,6 +1,5 @@
 /**
- * The nftables rules that write and read DSCP marks. The kernel fallback (rules.ts), which forwards gossip while the
- * fence is down, uses these marks for two purposes.
+ * The nftables rules that write and read DSCP marks. The kernel fallback (rules.ts) uses these marks for two purposes.
  *
  * First, the marks reveal a reassigned address. The rules mark the datagrams, SYNs and SYN-ACKs that go to members. If
  * an address has sent marks and then stops, the kernel concludes that another process has taken over the address. The

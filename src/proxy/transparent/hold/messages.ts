@@ -1,8 +1,8 @@
 /**
- * The protocol between a fence and the kernel fallback (rules.ts), the nftables rules that forward gossip while the
- * fence is down. The fence lacks CAP_NET_ADMIN, so it cannot read or change the rules. Instead it sends commands
- * ("orders" in the code) as datagrams on lo, and the rules act on them. The rules accept a command only if it has both
- * the fence's uid and a packet mark, so neither the app nor a peer can send one.
+ * The protocol between a fence and the kernel fallback (rules.ts). The fence lacks CAP_NET_ADMIN, so it cannot read or
+ * change the rules. Instead it sends commands ("orders" in the code) as datagrams on lo, and the rules act on them. The
+ * rules accept a command only if it has both the fence's uid and a packet mark, so neither the app nor a peer can send
+ * one.
  *
  * The rules can reply with one bit: they acknowledge a command by dropping its datagram, which the sender sees as
  * EPERM. The code calls an acknowledged command "taken".

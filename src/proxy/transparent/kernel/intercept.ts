@@ -243,9 +243,8 @@ async function reuseInstalledRules(
 }
 
 /**
- * Installs the nftables table. If the kernel does not support all of the kernel fallback (the rules that handle gossip
- * while a fence is down), the unsupported part is left out. Resolves to a description of that part, or to undefined if
- * nothing was left out.
+ * Installs the nftables table. If the kernel does not support all of the kernel fallback, the unsupported part is left
+ * out. Resolves to a description of that part, or to undefined if nothing was left out.
  */
 async function installTables(
   options: InterceptOptions,

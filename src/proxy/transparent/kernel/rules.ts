@@ -84,8 +84,8 @@ export interface InterceptOptions {
    */
   readonly marksSockets?: boolean;
   /**
-   * What to omit if the kernel cannot run all of the kernel fallback (hold/rules.ts), which forwards gossip while the
-   * fence is down. `marks` omits the DSCP marks, and `hold` omits the whole fallback.
+   * What to omit if the kernel cannot run all of the kernel fallback (hold/rules.ts). `marks` omits the DSCP marks, and
+   * `hold` omits the whole fallback.
    */
   readonly without?: 'marks' | 'hold';
   /**

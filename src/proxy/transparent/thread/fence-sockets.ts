@@ -1,7 +1,6 @@
 /**
  * Opens and closes a fence's sockets in the engine thread, which forwards the traffic. There are sockets for UDP, for
- * TCP, and for sending commands to the kernel fallback (the nftables rules that forward gossip while the fence is
- * down).
+ * TCP, and for sending commands to the kernel fallback.
  */
 
 import type { Cut, HoldSettings } from '../../contract.ts';
