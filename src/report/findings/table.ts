@@ -72,16 +72,35 @@ const BROKEN_GOSSIP = ['cut_off', 'wrong_address', 'not_gossip', 'split', 'sever
 
 /** The faults that explain why a fence lacks information about the members. */
 const FAULTS = [
-  ...['merged', 'foreign_instances', 'merge_suspected', 'split', 'several_rings', 'never_met'],
-  ...['gossip_past_fence', 'gossip_port_differs', 'peer_port_not_fenced', 'not_gossip'],
-  ...['app_key_wrong', 'member_key_differs', 'member_unreachable', 'member_flapping', 'udp_blocked'],
-  ...['wrong_address', 'wrong_instance_address', 'duplicate_instance_id', 'dead_instance'],
+  'merged',
+  'foreign_instances',
+  'merge_suspected',
+  'split',
+  'several_rings',
+  'never_met',
+  'gossip_past_fence',
+  'gossip_port_differs',
+  'peer_port_not_fenced',
+  'not_gossip',
+  'app_key_wrong',
+  'member_key_differs',
+  'member_unreachable',
+  'member_flapping',
+  'udp_blocked',
+  'wrong_address',
+  'wrong_instance_address',
+  'duplicate_instance_id',
+  'dead_instance',
 ];
 
 /** The findings that say that a fence lacks information about the members. */
 const DOUBTS = [
-  ...['members_unknown', 'still_looking', 'outside_rules'],
-  ...['no_identity_rules', 'members_unproven', 'members_behind_nat'],
+  'members_unknown',
+  'still_looking',
+  'outside_rules',
+  'no_identity_rules',
+  'members_unproven',
+  'members_behind_nat',
 ];
 
 /** The facts about a signal that no other finding explains. `seen` is the signal's text. */

@@ -140,7 +140,13 @@ function tableLines({ capture, labels, flows, members, keys, instances, problems
       3,
       ['key', 'id', 'address', 'zone', 'state', 'label', 'heartbeat'],
       instances.map((row) => [
-        ...[row.key, row.id, row.address, row.zone, row.state, label(row.label), when(row.heartbeatAt)],
+        row.key,
+        row.id,
+        row.address,
+        row.zone,
+        row.state,
+        label(row.label),
+        when(row.heartbeatAt),
       ]),
     ),
     ...section(
@@ -163,8 +169,14 @@ function tableLines({ capture, labels, flows, members, keys, instances, problems
       2,
       ['from', 'to', 'by', 'label', 'frames', 'bytes', 'encrypted', 'messages'],
       flows.map((row) => [
-        ...[row.source, row.destination, `${row.protocol} ${row.transport}`, label(row.label), String(row.frames)],
-        ...[String(row.bytes), row.encrypted, kindsText(row.kinds)],
+        row.source,
+        row.destination,
+        `${row.protocol} ${row.transport}`,
+        label(row.label),
+        String(row.frames),
+        String(row.bytes),
+        row.encrypted,
+        kindsText(row.kinds),
       ]),
     ),
   ];

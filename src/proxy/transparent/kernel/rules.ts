@@ -150,7 +150,10 @@ export type FamilyFlag = (typeof FAMILY_FLAGS)[number];
 const ruleOf = (layout: Layout, preference: number | undefined) => [
   ...(preference === undefined ? [] : ['pref', `${preference}`]),
   ...(layout === HOST_LAYOUT ? ['iif', 'lo'] : []),
-  ...['fwmark', markText(layout.marks.toFence), 'lookup', `${layout.table}`],
+  'fwmark',
+  markText(layout.marks.toFence),
+  'lookup',
+  `${layout.table}`,
 ];
 const routeOf = ({ table }: Layout) => ['local', 'default', 'dev', 'lo', 'table', `${table}`];
 
