@@ -97,7 +97,7 @@ export class GatewayPod {
   async startContainer(): Promise<void> {
     const { world, name: nodeName } = this.node;
     const process = new SimulatedProcess(world.scheduler, this.node, this.#host);
-    const environment = { RELEASE_NAME: RELEASE, POD_NAMESPACE: RELEASE, POD_NAME: this.name };
+    const environment = world.hasChart ? { RELEASE_NAME: RELEASE, POD_NAMESPACE: RELEASE, POD_NAME: this.name } : {};
     const container: Container = { process, node: new SimulatedGatewayNode(this.node, process, environment) };
     this.#container = container;
     const config = configOf(world.values);

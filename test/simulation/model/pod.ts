@@ -20,7 +20,7 @@ export interface PodSpec {
 
 /** Call its methods in the scene's process. */
 export class AppPod {
-  readonly spec: PodSpec;
+  spec: PodSpec;
   readonly node: ClusterNode;
   readonly key: ObjectKey;
   readonly uid: string;
@@ -78,6 +78,12 @@ export class AppPod {
   async restartApp(): Promise<void> {
     this.#killApp();
     await this.node.world.sleepBetween(1_000, 3_000);
+    this.#startApp();
+  }
+
+  /** Makes an idle pod open its gossip port and join its ring. */
+  startGossip(app: AppSettings): void {
+    this.spec = { ...this.spec, app };
     this.#startApp();
   }
 

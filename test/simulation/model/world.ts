@@ -39,6 +39,8 @@ export class World {
   readonly lines: LogLine[] = [];
   /** The chart's values under `gateway`. */
   values: object = {};
+  /** Gateways that were installed without the Helm chart have no leader and no GossipRings. */
+  hasChart = true;
 
   /**
    * Runs `scene` on virtual time. That happens in one turn of the real event loop, so no other code ever sees the replaced globals, and the scene must not
