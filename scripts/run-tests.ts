@@ -3,6 +3,7 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
+import { watchForSilentLoop } from './silent-loop.ts';
 
 const LOADER = new URL('typescript.mjs', import.meta.url).href;
 const TOGETHER = fileURLToPath(new URL('run-together.mjs', import.meta.url));
@@ -36,6 +37,8 @@ export interface RunOptions {
   readonly jobs: number;
   /** Stops a batch that hangs. It is not a limit on speed. */
   readonly timeoutMs: number;
+  /** Stops a batch that uses this much CPU time without printing anything. By default there is no limit. */
+  readonly silentCpuMs?: number;
   /** Additional environment variables for the batch that starts with this file. */
   readonly envOf?: (file: string) => NodeJS.ProcessEnv;
   /** Only one heavy file runs at a time. */
@@ -48,14 +51,14 @@ export interface RunOptions {
  * printed, and one that starts with `PROGRESS: ` is printed immediately.
  */
 export async function runTests(batches: readonly string[][], options: RunOptions): Promise<FileResult[]> {
-  const { jobs, timeoutMs, envOf = () => ({}), isHeavy = () => false } = options;
+  const { jobs, isHeavy = () => false } = options;
   const results: FileResult[] = [];
   const heavy = batches.filter((files) => files.some(isHeavy));
   const waiting = batches.filter((files) => !files.some(isHeavy));
   const worker = async (_: unknown, number: number) => {
     const next = () => (number === 0 ? heavy.shift() : undefined) ?? waiting.shift();
     for (let files = next(); files !== undefined; files = next()) {
-      const ran = await runBatch(files, timeoutMs, envOf(files[0] ?? ''));
+      const ran = await runBatch(files, options);
       ran.forEach(print);
       results.push(...ran);
       // A file that ends its process does not keep the following ones from running.
@@ -72,7 +75,9 @@ function print({ file, passed, failed, output, startMs, endMs }: FileResult): vo
   console.log(`  ${failed > 0 ? 'FAILED' : 'ok'} ${file} ${seconds.toFixed(1)} s, ${passed} passed`);
 }
 
-async function runBatch(files: readonly string[], timeoutMs: number, env: NodeJS.ProcessEnv): Promise<FileResult[]> {
+async function runBatch(files: readonly string[], options: RunOptions): Promise<FileResult[]> {
+  const { timeoutMs, silentCpuMs = Number.POSITIVE_INFINITY } = options;
+  const env = options.envOf?.(files[0] ?? '');
   const child = spawn(process.execPath, ['--import', LOADER, ...(files.length > 1 ? [TOGETHER] : []), ...files], {
     // A process group of its own, so that everything a hanging test started can be ended with it.
     detached: true,
@@ -86,26 +91,38 @@ async function runBatch(files: readonly string[], timeoutMs: number, env: NodeJS
   groups.add(pid);
   let current = emptyResult(files[0] ?? '');
   const results = [current];
-  const read = (line: string) => {
-    const nextFile = files[results.length];
-    if (nextFile === undefined || line !== `# FILE: ${nextFile}`) return count(current, line);
+  let lastStarted = 0;
+  let whyStopped: string | undefined;
+  const beginNextFile = () => {
     current.endMs = performance.now();
-    current = emptyResult(nextFile);
+    current = emptyResult(files[results.length] ?? '');
     results.push(current);
   };
-  for (const stream of [child.stdout, child.stderr]) createInterface({ input: stream }).on('line', read);
-  const timer = setTimeout(() => {
-    read(`the process was ended after ${timeoutMs / 1_000} s`);
+  const stop = (why: string) => {
+    whyStopped ??= why;
     endGroup(pid);
-  }, timeoutMs);
+  };
+  const loopWatch = watchForSilentLoop(pid, silentCpuMs, () =>
+    stop(`seems to loop for ever: it used ${silentCpuMs / 1_000} s of CPU time without printing anything`),
+  );
+  const read = (line: string) => {
+    loopWatch.noteOutput();
+    if (line === `# STARTED: ${files[lastStarted + 1]}`) lastStarted++;
+    else if (line === `# FILE: ${files[results.length]}`) beginNextFile();
+    else if (!line.startsWith('# STARTED: ')) count(current, line);
+  };
+  for (const stream of [child.stdout, child.stderr]) createInterface({ input: stream }).on('line', read);
+  const timer = setTimeout(() => stop(`was stopped after ${timeoutMs / 1_000} s`), timeoutMs);
   const [code, signal] = await once(child, 'close');
+  while (results.length <= lastStarted) beginNextFile();
   current.endMs = performance.now();
   clearTimeout(timer);
+  loopWatch.stop();
   endGroup(pid);
   groups.delete(pid);
   // A failed assertion explains the exit code 1. Any other bad or early end is a crash, which fails a file as much as an assertion does.
   const isExplained = code === 0 || (code === 1 && results.some(({ failed }) => failed > 0));
-  if (!isExplained || results.length < files.length) fail(current, `ended with ${code ?? signal}`);
+  if (!isExplained || results.length < files.length) fail(current, whyStopped ?? `ended with ${code ?? signal}`);
   for (const result of results) {
     if (result.passed + result.failed + result.skipped.length === 0) fail(result, 'asserted nothing');
   }

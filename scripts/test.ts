@@ -26,6 +26,8 @@ import {
 } from './tiers.ts';
 
 const MINUTE_MS = 60_000;
+/** No quick test computes for more than a few seconds between two assertions. */
+const QUICK_SILENT_CPU_MS = 30_000;
 const COVERAGE_DIRECTORY = 'build/coverage';
 
 process.chdir(join(import.meta.dirname, '..'));
@@ -135,6 +137,7 @@ async function runGroup(group: Group, env: NodeJS.ProcessEnv): Promise<FileResul
   return runTests(batchesOf(members), {
     jobs: group.jobs,
     timeoutMs: group.timeoutMinutes * MINUTE_MS,
+    ...(tier === 'quick' && { silentCpuMs: QUICK_SILENT_CPU_MS }),
     isHeavy: (file) => HEAVY.test(file),
     envOf: (file) =>
       checksCoverage && countsForCoverage(file) ? { ...env, NODE_V8_COVERAGE: COVERAGE_DIRECTORY } : env,
