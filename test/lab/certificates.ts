@@ -1,7 +1,8 @@
-/** Certificates for tests, made with openssl: an authority, and what it vouches for. */
-import { execFileSync } from 'node:child_process';
-import { chmodSync, readFileSync, writeFileSync } from 'node:fs';
+/** Certificates for tests: an authority, and the certificates that it issues. */
+import { generateKeyPairSync } from 'node:crypto';
+import { chmodSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { signCertificate } from './x509.ts';
 
 export interface Issued {
   readonly certFile: string;
@@ -15,33 +16,23 @@ export interface Authority extends Issued {
   issue(file: string, names: readonly string[]): Issued;
 }
 
-const SECONDS = 20;
-
-/** Makes an authority whose files, and those of what it issues, stand in `dir` and can be read by everyone. */
+/** Creates an authority. Its files, and those that it issues, are in `dir` and are readable by everyone. */
 export function createAuthority(dir: string, name: string): Authority {
-  const files = (file: string) => ({ certFile: join(dir, `${file}.crt`), keyFile: join(dir, `${file}.key`) });
-  const make = (file: string, args: readonly string[]): Issued => {
-    const { certFile, keyFile } = files(file);
-    const key = ['-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:prime256v1', '-nodes', '-keyout', keyFile];
-    execFileSync('openssl', ['req', '-x509', ...key, '-out', certFile, '-days', '2', ...args], {
-      timeout: SECONDS * 1_000,
-      stdio: ['ignore', 'ignore', 'pipe'],
-    });
-    for (const path of [certFile, keyFile]) chmodSync(path, 0o644);
-    return { certFile, keyFile, cert: readFileSync(certFile, 'utf8'), key: readFileSync(keyFile, 'utf8') };
+  const newKeys = () => generateKeyPairSync('ec', { namedCurve: 'prime256v1' });
+  const ownKeys = newKeys();
+  const write = (subject: string, names: readonly string[], isAuthority: boolean): Issued => {
+    const { publicKey, privateKey } = isAuthority ? ownKeys : newKeys();
+    const issued = {
+      certFile: join(dir, `${subject}.crt`),
+      keyFile: join(dir, `${subject}.key`),
+      cert: signCertificate({ subject, publicKey, issuer: name, issuerKey: ownKeys.privateKey, isAuthority, names }),
+      key: privateKey.export({ type: 'pkcs8', format: 'pem' }).toString(),
+    };
+    replace(issued, issued);
+    for (const path of [issued.certFile, issued.keyFile]) chmodSync(path, 0o644);
+    return issued;
   };
-  const own = make(name, ['-subj', `/CN=${name}`, '-addext', 'basicConstraints=critical,CA:TRUE']);
-  return {
-    ...own,
-    issue(file, names) {
-      const alternatives = names.map((entry) => (/^[\d.]+$|:/.test(entry) ? `IP:${entry}` : `DNS:${entry}`));
-      return make(file, [
-        ...['-CA', own.certFile, '-CAkey', own.keyFile, '-subj', `/CN=${file}`],
-        ...['-addext', 'basicConstraints=critical,CA:FALSE', '-addext', 'extendedKeyUsage=serverAuth,clientAuth'],
-        ...(alternatives.length === 0 ? [] : ['-addext', `subjectAltName=${alternatives.join(',')}`]),
-      ]);
-    },
-  };
+  return { ...write(name, [], true), issue: (file, names) => write(file, names, false) };
 }
 
 /** Puts `issued` in the place of other files, as a rotation does. */

@@ -71,3 +71,13 @@ export function applyPatch(value: unknown, patch: readonly PatchOperation[]): Js
   }
   return holder[''];
 }
+
+/** A headless Service that lists the members. */
+export const service = (spec: object = {}, metadata: object = {}) => ({
+  apiVersion: 'v1',
+  kind: 'Service',
+  metadata: { name: 'ring', ...metadata },
+  spec: { clusterIP: 'None', publishNotReadyAddresses: true, selector: LABELS, ports: [{ port: 7946 }], ...spec },
+});
+
+export const kinds = (text: string) => objectsOf(text).map(({ kind }) => kind);

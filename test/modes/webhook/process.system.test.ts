@@ -9,13 +9,9 @@ import t from 'tap';
 import { BODIES_MAX_BYTES, CONNECTIONS_MAX, REVIEW_MAX_BYTES } from '../../../src/modes/webhook/server.ts';
 import { eventually, freePort, ringfence, start } from '../../commands/cli/fence-process.ts';
 import { createAuthority } from '../../lab/certificates.ts';
-import { requireTools } from '../../lab/tools.ts';
 import { containing, matches } from '../../matches.ts';
-import { skipFileIf } from '../../platform.ts';
 import { dial } from '../../proxy/sockets.ts';
 import { INJECT, member, reviewOf } from './pods.ts';
-
-await skipFileIf(requireTools(['openssl']));
 
 const folder = t.testdir();
 const [oldCa, newCa] = [createAuthority(folder, 'old-ca'), createAuthority(folder, 'new-ca')];

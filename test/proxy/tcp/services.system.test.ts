@@ -7,16 +7,12 @@ import type { Stage } from '../../../src/core/policy/stage.ts';
 import type { Endpoint, StreamSettings } from '../../../src/proxy/contract.ts';
 import { createNodeStreams } from '../../../src/proxy/tcp/node-sockets.ts';
 import type { Issued } from '../../lab/certificates.ts';
-import { requireTools } from '../../lab/tools.ts';
-import { skipFileIf } from '../../platform.ts';
 import { framed, MESSAGE, marked } from '../cases.ts';
 import { makeContext, rejected } from '../harness.ts';
 import { LIMITS } from '../limits.ts';
 import { ALERTMANAGER_STREAM } from '../messages.ts';
 import { answerAtEnd, dial, startRecorder, until } from '../sockets.ts';
 import { dialSecure, makeCertificates, startTlsRecorder, termsOf } from '../tls/tls-kit.ts';
-
-await skipFileIf(requireTools(['openssl']));
 
 /** Only the fence's rules know these addresses. Every connection goes to a server of the test on loopback. */
 const APP = '10.0.0.1';

@@ -5,16 +5,12 @@
 
 import { connect } from 'node:net';
 import t from 'tap';
-import { requireTools } from '../../lab/tools.ts';
 import { containing, lacks, matches } from '../../matches.ts';
-import { skipFileIf } from '../../platform.ts';
 import { framed, MESSAGE, marked } from '../cases.ts';
 import { dropped, FOREIGN, fenceTo, frames, makeContext, OWN, rejected } from '../harness.ts';
 import { ALERTMANAGER_STREAM, alertmanagerPacket, GOSSIP } from '../messages.ts';
 import { cutAt, dial, echo, pause, seeded, sendAll, startRecorder, until } from '../sockets.ts';
 import { dialSecure, makeCertificates, startTlsRecorder, type TlsDialler, termsOf } from './tls-kit.ts';
-
-await skipFileIf(requireTools(['openssl']));
 
 const certificates = makeCertificates();
 const { authority, member, foreign } = certificates;

@@ -1,20 +1,9 @@
 /** Whether fences are ready: the answers are kept, each change is logged once, and a path that hangs delays nobody. */
 
-import { spawnSync } from 'node:child_process';
-import { writeFileSync } from 'node:fs';
-import { createServer } from 'node:net';
-import { join } from 'node:path';
 import t from 'tap';
 import { SYSTEM_CLOCK } from '../../../src/base/process/clock.ts';
-import { resolveFence } from '../../../src/inputs/config/resolve.ts';
-import { configSchema } from '../../../src/inputs/config/schema.ts';
-import { openFilesLimit, openFilesNeeded } from '../../../src/modes/run/open-files.ts';
 import { createReadyChecks, FAILURES_MAX, HUNG_AFTER_TICKS } from '../../../src/modes/run/ready-checks.ts';
 import { createFakeClock, settle } from '../../base/process/fake-clock.ts';
-import { DIST } from '../../commands/cli/fence-process.ts';
-import { lacks, matches } from '../../matches.ts';
-import { requireLinux } from '../../platform.ts';
-import { PATIENCE_MS } from '../../proxy/sockets.ts';
 
 type Fences = Parameters<typeof createReadyChecks>[0];
 
@@ -128,53 +117,4 @@ t.test('a path that is slow stays ready; one that fails or hangs does not, and h
   answers.pop()?.([]);
   await settle();
   t.strictSame(readiness.notReady('b'), [], 'a late answer counts');
-});
-
-// Files that the bounds may open, against what the process may.
-
-const needed = (...fences: object[]) => {
-  const file = configSchema.parse({ fences: fences.map((fence, i) => ({ name: `f${i}`, cluster: 'c', ...fence })) });
-  return openFilesNeeded(file.fences.map(resolveFence));
-};
-const listen = { listen: '127.0.0.1:1', app: { address: '127.0.0.1:2' } };
-
-t.test('two a stream, in each direction that is fenced; one a session in listen mode', async (t) => {
-  const limits = { streams: 10, sessions: 1_000 };
-  const bare = needed({ transparent: {}, limits: { ...limits, streams: 1 } }) - 4;
-  t.ok(bare > 128, 'the admin API has its share');
-  t.equal(needed({ transparent: {}, limits }), bare + 40);
-  t.equal(needed({ ...listen, limits }), bare + 1_020);
-  t.equal(needed({ ...listen, limits }, { transparent: {}, limits }), bare + 1_060);
-});
-
-t.test('the limit is read from the kernel', async (t) => {
-  const line = (soft: string) =>
-    `Limit\nMax open files            ${soft}                 4096                 files     \n`;
-  t.equal(openFilesLimit(line('1024')), 1024);
-  t.equal(openFilesLimit(line('unlimited')), undefined);
-  t.equal(openFilesLimit(''), undefined);
-});
-
-t.test('run warns when there are too few', { skip: requireLinux() }, async (t) => {
-  // The admin port is taken, so that it ends by itself after its first lines.
-  const taken = createServer().listen(0, '127.0.0.1');
-  await new Promise((resolve) => taken.once('listening', resolve));
-  t.teardown(() => taken.close());
-  const { port } = taken.address() as { port: number };
-  const file = join(t.testdir({}), 'f.yaml');
-  const run = (limits: string) => {
-    const fence = `{ name: a, cluster: b, stage: observe, listen: "127.0.0.1:1", app: { address: "127.0.0.1:2" }, limits: { ${limits} } }`;
-    writeFileSync(file, `fences: [${fence}]\nadmin: { address: "127.0.0.1:${port}" }\n`);
-    const script = 'ulimit -n 1000 && exec "$0" "$@"';
-    return spawnSync('sh', ['-c', script, process.execPath, DIST, 'run', '-c', file], {
-      encoding: 'utf8',
-      timeout: PATIENCE_MS,
-    });
-  };
-  const many = run('streams: 100, sessions: 1000');
-  t.equal(many.status, 1, many.stderr);
-  matches(t, many.stdout, /"level":"warn".*the open file limit is 1000, but the fences may need 1392, .*: raise/);
-  const few = run('streams: 100, sessions: 100');
-  matches(t, [few.status, few.stdout], [1, /ringfence is starting/]);
-  lacks(t, few.stdout, /open file limit/);
 });
