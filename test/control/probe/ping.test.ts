@@ -2,7 +2,7 @@ import { createSocket } from 'node:dgram';
 import { Socket } from 'node:net';
 import t from 'tap';
 import { SYSTEM_CLOCK } from '../../../src/base/process/clock.ts';
-import { PACKET_WAIT_MS, type PingerOptions, responseTimeout } from '../../../src/control/probe/ping.ts';
+import { PACKET_WAIT_MS, type PingerOptions, pingAs, responseTimeout } from '../../../src/control/probe/ping.ts';
 import { COUNTER_BYTES, createCounters, frameCells } from '../../../src/core/policy/counters.ts';
 import { decide } from '../../../src/core/policy/decide.ts';
 import { parseAddress } from '../../../src/core/protocol/address.ts';
@@ -43,6 +43,8 @@ import {
   udp,
 } from './ping-kit.ts';
 
+const NONE = new Uint8Array(0);
+
 t.test('a transparent fence', async (t) => {
   const port = await member(t, ({ SeqNo }) => [addPacketLabel(ack(SeqNo), OWN_HEADER)]);
   const other = await member(t, ({ SeqNo }) => [addPacketLabel(ack(SeqNo), OWN_HEADER)]);
@@ -60,7 +62,6 @@ t.test('encrypted gossip', async (t) => {
     const { context } = makeContext();
     return { ...context, payload: { ...context.payload, keyring: () => keyring } };
   };
-  const NONE = new Uint8Array(0);
   const forms: Readonly<Record<string, readonly [Partial<PingerOptions>, Uint8Array]>> = {
     'an app that predates labels': [{}, NONE],
     'the same, sealed anew': [
@@ -403,3 +404,29 @@ t.test(
     t.equal(clock.planned(), 0);
   },
 );
+
+t.test('an encrypted response counts once it is complete, and a wrong key is told apart from silence', async (t) => {
+  const [keyring, otherKeys] = [createKeyring([Buffer.alloc(16, 1)]), createKeyring([Buffer.alloc(16, 2)])];
+  const resultWith = (keys: typeof keyring, plainOf: (seqNo: number) => Uint8Array) => {
+    const connect = (): Socket => {
+      const socket = new Socket();
+      socket.write = (request: Uint8Array): boolean => {
+        const opened = openSealedStream(keyring, request, NONE);
+        const response = sealStream(keys, plainOf(pingIn(opened.ok ? opened.value.plain : NONE).SeqNo), NONE, 1, 0);
+        for (const byte of response) socket.emit('data', Buffer.of(byte));
+        return true;
+      };
+      process.nextTick(() => socket.emit('connect'));
+      return socket;
+    };
+    const how = { transport: 'native', labelMode: 'none', tls: undefined, localAddress: undefined } as const;
+    const network = { ...OWN_NETWORK, connect };
+    return pingAs(
+      { ...how, clock: createFakeClock(), network, label: NONE, seal: { keyring, aad: NONE } },
+      { address: '10.0.0.1', port: 7946 },
+    );
+  };
+  t.strictSame(await resultWith(keyring, ack), answered(undefined));
+  t.strictSame(await resultWith(otherKeys, ack), SEALED);
+  t.strictSame(await resultWith(keyring, (seqNo) => ack(seqNo).subarray(0, 5)), SILENT);
+});

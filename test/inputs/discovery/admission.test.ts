@@ -418,3 +418,34 @@ t.test('only pods are admitted while their list is current, and neither a CIDR n
   await clock.pass(2 * REFRESH_MS);
   t.strictSame(said(), [false, false, false, false]);
 });
+
+t.test("the ring's Services reach the rules, also beside a DNS source, and leave them again", async (t) => {
+  const clock = createFakeClock();
+  const lists = createPodLists(clock);
+  const admission = new FenceAdmission({
+    clock,
+    refreshMs: REFRESH_MS,
+    asksMembers: false,
+    gossip: undefined,
+    absolve() {},
+    onFault() {},
+    config: { ...CONFIG, sources: [...CONFIG.sources, { kind: 'pods', name: 'blue' }] },
+    discovery: new Discovery(async () => ({ addresses: [] }), lists.of('blue')),
+  });
+  const pods = new Map([['blue', [{ pod: { addresses: ['10.0.0.1'] } }]]]);
+  const service = { name: 'default/join', address: '10.96.0.5', port: 80, pods: [{ address: '10.0.0.1', port: 7946 }] };
+  lists.take(pods);
+  let rules = admission.rules();
+  admission.start((changed) => {
+    rules = changed;
+  });
+  const servicesAfter = async (byRing: Parameters<typeof lists.take>[1]) => {
+    lists.take(pods, byRing);
+    await clock.pass(1_000);
+    return rules.services;
+  };
+  t.equal(await servicesAfter(new Map([['green', [service]]])), undefined);
+  t.strictSame(await servicesAfter(new Map([['blue', [service]]])), [service]);
+  t.equal(await servicesAfter(new Map()), undefined);
+  admission.stop();
+});

@@ -4,7 +4,7 @@ import { START_WITHIN_MS } from '../../../src/control/fence/unused-port.ts';
 import { describeNotGossip } from '../../../src/core/protocol/not-gossip.ts';
 import type { GatewayFile } from '../../../src/inputs/config/gateway-schema.ts';
 import { parseConfig } from '../../../src/inputs/config/load.ts';
-import { AppPorts } from '../../../src/modes/gateway/app-ports.ts';
+import { AppPorts, CHECK_INTERVAL_MS } from '../../../src/modes/gateway/app-ports.ts';
 import { planPod } from '../../../src/modes/gateway/plan.ts';
 import { matches } from '../../matches.ts';
 import { podOf, tempoPod } from './pods.ts';
@@ -41,4 +41,29 @@ t.test('nothing else takes a fence away', async (t) => {
     { listens: false },
   ];
   for (const other of others) t.equal(planAfter(other).fences.length, 1, JSON.stringify(other));
+});
+
+t.test("a pod's ports are checked once its app has had time to start, rarely, and until they are open", async (t) => {
+  const known = { pod: podOf(tempoPod()), namespaceAnnotations: {} };
+  const planned = { ...known, plan: planPod(known, GATEWAY) };
+  const app = { listens: false, checks: 0 };
+  const listens = () => {
+    app.checks++;
+    return app.listens;
+  };
+  const ports = new AppPorts('ns', { listens, readSockets: () => undefined }, 0);
+  const checkAt = (nowMs: number) => [ports.check(planned, [], nowMs), app.checks];
+  t.strictSame([checkAt(0), ports.whyUnused(planned.plan)], [[false, 0], undefined]);
+  t.strictSame(checkAt(START_WITHIN_MS), [true, 1]);
+  t.equal(ports.whyUnused(planned.plan), 'does not gossip: nothing listens on port 7946');
+  t.strictSame(checkAt(START_WITHIN_MS + 499), [false, 1]);
+  t.strictSame(checkAt(START_WITHIN_MS + 500), [false, 2]);
+  const laterMs = 600_000;
+  t.strictSame(checkAt(laterMs), [false, 3]);
+  app.listens = true;
+  t.strictSame(checkAt(laterMs + CHECK_INTERVAL_MS - 1), [false, 3]);
+  t.strictSame(checkAt(laterMs + CHECK_INTERVAL_MS), [true, 4]);
+  app.listens = false;
+  t.strictSame(checkAt(2 * laterMs), [false, 4], 'an app that restarts keeps its fence');
+  t.equal(ports.whyUnused(planned.plan), undefined);
 });

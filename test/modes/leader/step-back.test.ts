@@ -1,9 +1,14 @@
 import t from 'tap';
+import type { Evidence } from '../../../src/control/adoption/readiness/evidence.ts';
+import type { FenceState } from '../../../src/control/fence/state.ts';
 import type { Stage } from '../../../src/core/policy/stage.ts';
 import { eventsOf } from '../../../src/modes/leader/events.ts';
 import type { ReportedFence, ReportedRing } from '../../../src/modes/leader/messages.ts';
 import type { NodeFacts, RingFacts } from '../../../src/modes/leader/ring-facts.ts';
+import { fenceAt, row } from '../../control/adoption/readiness/evidence-rows.ts';
 import { changed } from '../../control/fence/state-kit.ts';
+import { alive } from '../../core/gossip/frames.ts';
+import { fedFence } from '../../report/admin/overview/fed-fence.ts';
 import { objectOf, overNodes, SILENT, type Trouble, troubledFence, UNFENCED } from '../../report/findings/scenes.ts';
 
 const AUTO = { podStages: [{ stage: 'auto', source: 'gateway.stage' }] } as const;
@@ -88,4 +93,28 @@ t.test('the way back ends although a fence with a higher annotation has not come
   const annotated = await nodeAt('label', [], { auto: false, ownStage: 'enforce' });
   const { wentBack } = objectOf([await nodeAt('accept', []), annotated], { ...AUTO, before });
   t.strictSame([before.wentBack?.isUnderWay, wentBack?.isUnderWay], [true, undefined]);
+});
+
+t.test('a gateway vetoes the step back at any sign of a merge, or if it would cut off another member', async (t) => {
+  const canGoBack = async (fence: FenceState, evidence: readonly Evidence[] = [], admitsOnlyPods = true) => {
+    const known = { ...fence.adoption.evidence.situation(), admitsOnlyPods, evidence };
+    const { nodes } = await overNodes([changed(fence, { adoption: { evidence: { situation: () => known } } })]);
+    return nodes[0]?.report?.canGoBack;
+  };
+  const healthy = () => troubledFence('enforce', []);
+  t.equal(await canGoBack(healthy()), true);
+  t.equal(await canGoBack(troubledFence('enforce', ['merged'])), false, 'a confirmed merge');
+  const justArrived = fedFence();
+  justArrived.pass(60_000);
+  justArrived.hear(alive('dev-0', '10.9.0.1'));
+  t.equal(await canGoBack(justArrived), false, 'a member outside the allowlist, before its warning is active');
+  t.equal(await canGoBack(healthy(), [], false), false, 'the allowlist has more than pods');
+
+  const fenceIsDown = row({ listed: true, fence: { outcome: 'none', atMs: 1 } });
+  t.equal(await canGoBack(healthy(), [fenceIsDown]), true, 'the kernel fallback works with every stage');
+  t.equal(await canGoBack(healthy(), [{ ...fenceIsDown, listed: false }]), false, 'a member that is not a pod');
+  const outOfReach = row({ listed: true, fence: fenceAt('enforce') });
+  t.equal(await canGoBack(healthy(), [outOfReach]), false, 'a fence that the leader does not control');
+  t.equal(await canGoBack(healthy(), [{ ...outOfReach, state: 'dead' }]), true);
+  t.equal(await canGoBack(troubledFence('enforce', ['cut_off']), [{ ...outOfReach, address: UNFENCED.address }]), true);
 });

@@ -182,3 +182,8 @@ t.test('the memory keeps members through a flood of outsiders, for one window', 
     [],
   );
 });
+
+t.test("a member's rejected frames are judged again with the label that they carried", async (t) => {
+  t.equal(trafficOf(frames(SECOND, 'peer_not_admitted')).length, 1);
+  t.equal(trafficOf(frames(SECOND, 'peer_not_admitted', { labelState: 'own' })).length, 0, 'the label is proof');
+});

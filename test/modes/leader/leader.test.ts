@@ -1,0 +1,149 @@
+/** When the leader writes to the API server, and what it does if a write fails. */
+import t from 'tap';
+import type { GatewayFile } from '../../../src/inputs/config/gateway-schema.ts';
+import { parseConfig } from '../../../src/inputs/config/load.ts';
+import type { WritableApi } from '../../../src/inputs/kubernetes/api.ts';
+import { ApiError } from '../../../src/inputs/kubernetes/api-error.ts';
+import { type RingObject, readRingObject } from '../../../src/inputs/kubernetes/gossip-ring.ts';
+import { planPod } from '../../../src/modes/gateway/plan.ts';
+import { Leader } from '../../../src/modes/leader/leader.ts';
+import type { NodeReport, ReportRequest } from '../../../src/modes/leader/messages.ts';
+import { readStatus } from '../../../src/modes/leader/status.ts';
+import { createFakeClock } from '../../base/process/fake-clock.ts';
+import { recordingLog } from '../../control/fence/mock-pod.ts';
+import { including, matches } from '../../matches.ts';
+import { podOf, tempoPod } from '../gateway/pods.ts';
+import { reportedFence, reportedRing } from './reports.ts';
+
+const SETTINGS = parseConfig('gateway: { cluster: tempo }', 'g.yaml', {}).gateway as GatewayFile;
+const ROUND_MS = 5_000;
+
+/** A leader of one node, on which one pod of the ring `tempo` runs. */
+function lead() {
+  const clock = createFakeClock();
+  const known = { pod: { ...podOf(tempoPod()), node: 'n1' }, namespaceAnnotations: {} };
+  const plan = planPod(known, SETTINGS);
+  const fence = reportedFence(known.pod.addresses[0] as string, { name: `default/${known.pod.name}` });
+  const cluster = {
+    isLeader: true,
+    arePodsKnown: true,
+    object: undefined as RingObject | undefined,
+    report: { node: 'n1', rings: [reportedRing([fence])], waiting: [] } as NodeReport | string,
+    /** Fails each write of a status. */
+    error: undefined as Error | undefined,
+    writes: [] as string[],
+    rosters: [] as ReportRequest['rosters'][],
+    lines: [] as string[],
+  };
+  const send: WritableApi['send'] = async (method, path, body) => {
+    cluster.writes.push(`${method} ${path.split('/').at(-1)}`);
+    if (path.endsWith('/events')) return {};
+    if (method === 'PUT' && cluster.error !== undefined) throw cluster.error;
+    const metadata = { uid: 'u', namespace: 'default', name: 'tempo', generation: 1 };
+    const stored = { ...JSON.parse(JSON.stringify(body)), metadata };
+    cluster.object = readRingObject(stored);
+    return stored;
+  };
+  const leader = new Leader({
+    api: { send } as WritableApi,
+    clock,
+    log: recordingLog(cluster.lines),
+    settings: () => SETTINGS,
+    identity: 'gateway',
+    installation: 'ours',
+    release: 'ringfence',
+    async queryGateway(_address, rosters) {
+      cluster.rosters.push(rosters);
+      return cluster.report;
+    },
+    isLeader: () => cluster.isLeader,
+    pods: () => (cluster.arePodsKnown ? [{ ...known, plan, rings: plan.rings }] : undefined),
+    objects: () => (cluster.object === undefined ? [] : [cluster.object]),
+    gateways: () => [{ node: 'n1', address: '192.0.2.1' }],
+    gatewayProblems: () => [],
+  });
+  leader.requestRound();
+  const writesDuring = async (ms: number): Promise<string[]> => {
+    await clock.pass(0);
+    for (let passedMs = 0; passedMs < ms; passedMs += 250) await clock.pass(250);
+    return cluster.writes.splice(0);
+  };
+  const status = () => readStatus(cluster.object?.status ?? {});
+  return { clock, leader, cluster, fence, writesDuring, status };
+}
+
+t.test('a ring gets a GossipRing, which is written again only if something changes', async (t) => {
+  const { cluster, writesDuring, status } = lead();
+  t.strictSame((await writesDuring(ROUND_MS)).slice(0, 2), ['POST gossiprings', 'PUT status']);
+  matches(t, status(), { ring: 'tempo', installation: 'ours', members: 1, fenced: 1, stage: 'observe' });
+  t.strictSame(await writesDuring(3 * ROUND_MS), []);
+  cluster.report = 'connection refused';
+  matches(t, await writesDuring(5 * ROUND_MS), including('PUT status'));
+  t.equal(status()?.silentNodes?.length, 1);
+});
+
+t.test('each node is told which fences the ring has, and a silent node has none', async (t) => {
+  const { cluster, fence, writesDuring } = lead();
+  await writesDuring(2_000);
+  matches(t, cluster.rosters.slice(0, 2), [
+    [],
+    [{ ring: 'tempo', roster: { fences: [{ addresses: fence.addresses }] } }],
+  ]);
+  cluster.report = 'connection refused';
+  await writesDuring(2 * ROUND_MS);
+  matches(t, cluster.rosters.at(-1), [{ roster: { fences: [], gateways: [{ node: 'n1', address: '192.0.2.1' }] } }]);
+});
+
+t.test('nothing is written without the Lease, without a current list of pods, or after the term', async (t) => {
+  const withoutLease = lead();
+  withoutLease.cluster.isLeader = false;
+  const withoutPods = lead();
+  withoutPods.cluster.arePodsKnown = false;
+  const stopped = lead();
+  stopped.leader.stop();
+  stopped.leader.requestRound();
+  for (const { writesDuring, cluster } of [withoutLease, withoutPods, stopped])
+    t.strictSame([await writesDuring(2 * ROUND_MS), cluster.lines], [[], []]);
+  t.equal(stopped.clock.planned(), 0);
+});
+
+t.test('a conflict is retried at once and in silence, and any other failure after a pause', async (t) => {
+  const { cluster, writesDuring } = lead();
+  cluster.error = new ApiError('conflict', { status: 409 });
+  t.ok((await writesDuring(1_000)).length > 3);
+  t.strictSame(cluster.lines, []);
+  cluster.error = new ApiError('etcd is down', { status: 500 });
+  t.strictSame(await writesDuring(25_000), ['PUT status']);
+  t.strictSame(cluster.lines, ['warn cannot update the GossipRing default/tempo: etcd is down']);
+  cluster.error = undefined;
+  matches(t, await writesDuring(15_000), including('PUT status'));
+});
+
+t.test("a missing RBAC permission is the leader's problem, and one namespace's admission policy is not", async (t) => {
+  const { leader, cluster, writesDuring } = lead();
+  const problemAfter = async (error: Error | undefined) => {
+    cluster.error = error;
+    await writesDuring(40_000);
+    return leader.problem();
+  };
+  const forbidden = new ApiError('cannot update resource "gossiprings/status"', { status: 403 });
+  t.equal(await problemAfter(new ApiError('denied by a policy', { status: 403 })), undefined);
+  t.equal(await problemAfter(forbidden), forbidden.message);
+  t.equal(await problemAfter(undefined), undefined);
+});
+
+t.test('the fence of a pod in another namespace does not count for the ring, whatever name it claims', async (t) => {
+  const { cluster, fence, writesDuring, status } = lead();
+  const other = reportedFence('10.9.0.1', { name: 'elsewhere/pod', stage: 'enforce' });
+  cluster.report = { node: 'n1', rings: [reportedRing([fence, other])], waiting: [] };
+  await writesDuring(ROUND_MS);
+  t.strictSame(status()?.stages, ['observe']);
+});
+
+t.test('a new warning is logged, and recorded as an Event', async (t) => {
+  const { cluster, writesDuring } = lead();
+  const waiting = { rings: ['tempo'], text: 'default/tempo-0 has no fence', kernelProblem: 'a module is missing' };
+  cluster.report = { node: 'n1', rings: [], waiting: [waiting] };
+  t.strictSame(await writesDuring(3 * ROUND_MS), ['POST gossiprings', 'PUT status', 'POST events']);
+  matches(t, cluster.lines, [/^warn tempo: .*a module is missing/]);
+});

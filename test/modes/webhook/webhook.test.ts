@@ -1,0 +1,120 @@
+/** The webhook's listeners on loopback, with a mock API server. process.system.test.ts tests signals and floods. */
+import { once } from 'node:events';
+import type { IncomingMessage } from 'node:http';
+import { type RequestOptions, request } from 'node:https';
+import { text } from 'node:stream/consumers';
+import t, { type Test } from 'tap';
+import { parseConfig } from '../../../src/inputs/config/load.ts';
+import type { KubernetesApi } from '../../../src/inputs/kubernetes/api.ts';
+import type { Policy } from '../../../src/modes/webhook/decide.ts';
+import { REVIEW_MAX_BYTES } from '../../../src/modes/webhook/server.ts';
+import { startWebhook } from '../../../src/modes/webhook/webhook.ts';
+import { recordingLog } from '../../control/fence/mock-pod.ts';
+import { createAuthority } from '../../lab/certificates.ts';
+import { containing, including, matches } from '../../matches.ts';
+import { INJECT, member, reviewOf } from './pods.ts';
+
+const LOOPBACK = { address: '127.0.0.1', port: 0 };
+const PATCHED = { status: 200, response: { uid: 'review-1', allowed: true, patchType: 'JSONPatch' } };
+
+async function start(t: Test, gateway?: Policy['gateway']) {
+  const authority = createAuthority(t.testdir(), 'ca');
+  const namespace = { uid: 'u', name: 'traces', labels: {}, annotations: {} };
+  let listNamespaces = (): void => {};
+  const mayList = new Promise<void>((resolve) => {
+    listNamespaces = resolve;
+  });
+  const api: KubernetesApi = {
+    async get(_path, { fieldSelector = '' }, take) {
+      if (fieldSelector === '') await mayList;
+      if (!fieldSelector.includes('missing')) take({ metadata: namespace });
+      return { metadata: { resourceVersion: '1' }, items: [] };
+    },
+    watch: async () => ({ [Symbol.asyncIterator]: () => ({ next: () => new Promise<never>(() => {}) }) }),
+  };
+  const lines: string[] = [];
+  const webhook = await startWebhook({
+    ...authority.issue('served', ['127.0.0.1']),
+    listen: LOOPBACK,
+    adminAddress: LOOPBACK,
+    policy: { image: 'ringfence:1', unfit: 'skip', gateway },
+    api,
+    log: recordingLog(lines),
+  });
+  t.teardown(() => webhook.stop());
+  const post = async (body: string, options: RequestOptions = {}) => {
+    const usual = { method: 'POST', agent: false, ca: authority.cert, headers: { connection: 'keep-alive' } };
+    const sent = request(`https://127.0.0.1:${webhook.address.port}/inject?timeout=10s`, { ...usual, ...options });
+    const [response] = (await once(sent.end(body), 'response')) as [IncomingMessage];
+    const { statusCode: status, headers } = response;
+    return { status, connection: headers.connection, ...JSON.parse(await text(response)) };
+  };
+  const admin = async (path: string): Promise<string> => {
+    const response = await fetch(`http://127.0.0.1:${webhook.adminAddress.port}${path}`);
+    return `${response.status} ${await response.text()}`;
+  };
+  return { webhook, namespace, listNamespaces, lines, post, admin };
+}
+
+t.test('the webhook is ready from the first list of namespaces until it drains', async (t) => {
+  const { webhook, listNamespaces, post, admin } = await start(t);
+  t.equal(await admin('/healthz'), '200 ok\n');
+  t.equal(await admin('/readyz'), '503 the namespaces have not been listed yet\n');
+  listNamespaces();
+  t.equal(await admin('/readyz'), '200 ok\n');
+  const review = reviewOf(member({ [INJECT]: 'enabled' }));
+  matches(t, await post(review), { ...PATCHED, connection: 'keep-alive' });
+  webhook.drain();
+  t.equal(await admin('/readyz'), '503 stopping\n');
+  matches(t, await post(review), { ...PATCHED, connection: 'close' });
+  await webhook.stop();
+  await t.rejects(admin('/healthz'));
+  await t.rejects(post(review));
+});
+
+t.test('reviews are logged and counted, dry runs are not, and a new label counts at once', async (t) => {
+  const { namespace, listNamespaces, lines, post, admin } = await start(t);
+  listNamespaces();
+  t.strictSame((await post(reviewOf(member()))).response, { uid: 'review-1', allowed: true });
+  namespace.labels = { [INJECT]: 'enabled' };
+  matches(t, await post(reviewOf(member())), PATCHED);
+  matches(t, await post(reviewOf(member(), { dryRun: true })), PATCHED);
+  await post(reviewOf(member(undefined, { hostNetwork: true })));
+  matches(
+    t,
+    lines.filter((line) => /^\w+ (ignored|injected|skipped) /.test(line)),
+    [
+      /^debug ignored traces\/tempo-\*/,
+      'info injected traces/tempo-*',
+      /^warn skipped traces\/tempo-\*: .*hostNetwork/,
+    ],
+  );
+  const metrics = await admin('/metrics');
+  for (const outcome of ['ignored', 'injected', 'skipped'])
+    matches(t, metrics, containing(`ringfence_webhook_reviews_total{outcome="${outcome}"} 1\n`));
+  matches(t, metrics, /webhook_certificate_expires.* 1$/m, 'the certificate is valid for only two days');
+});
+
+t.test('with gateways, the app of a member waits for its fence', async (t) => {
+  const { listNamespaces, lines, post } = await start(t, parseConfig('gateway: {}', 'g.yaml', {}).gateway);
+  listNamespaces();
+  const path = '/await-gateway';
+  matches(t, await post(reviewOf(member()), { path }), PATCHED);
+  matches(t, await post(reviewOf(member(), { dryRun: true }), { path }), PATCHED);
+  const other = await post(reviewOf(member(undefined, {}, { app: 'web' })), { path });
+  t.strictSame(other.response, { uid: 'review-1', allowed: true });
+  t.strictSame(
+    lines.filter((line) => line.includes('traces/')),
+    ['info the app of traces/tempo-* will wait for its fence'],
+  );
+});
+
+t.test('a request that cannot be decided gets an error status, and is counted', async (t) => {
+  const { lines, post, admin } = await start(t);
+  matches(t, await post('{'), { status: 400, error: 'the body is not JSON' });
+  matches(t, await post('{}', { path: '/mutate' }), { status: 404, error: containing('POST /inject') });
+  matches(t, await post('', { headers: { 'content-length': REVIEW_MAX_BYTES + 1 } }), { status: 413 });
+  matches(t, await post(reviewOf(member(), { namespace: 'missing' })), { status: 500, error: /does not exist/ });
+  matches(t, lines, including('fault review_failed'));
+  matches(t, await admin('/metrics'), /^ringfence_webhook_failures_total 4$/m);
+});
