@@ -1,10 +1,12 @@
-/** Which of the rings' objects a gateway takes the rings' names from. */
+/** When a gateway leads, and which GossipRings it takes the rings' names from. */
 import t from 'tap';
 import { fenceSchema } from '../../../src/inputs/config/fence-schema.ts';
 import { gatewaySchema } from '../../../src/inputs/config/gateway-schema.ts';
 import type { WritableApi } from '../../../src/inputs/kubernetes/api.ts';
+import { ApiError } from '../../../src/inputs/kubernetes/api-error.ts';
 import { Coordination } from '../../../src/modes/leader/coordination.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
+import { recordingLog } from '../../control/fence/mock-pod.ts';
 import { matches } from '../../matches.ts';
 
 const unused = (): never => {
@@ -64,4 +66,75 @@ t.test('the objects of an uninstalled installation count only until the Lease is
   t.strictSame(coordination.appRecords(), [{ id: 'new', naming: 'release', isAdvanced: true, isBySelector: true }]);
   matches(t, coordination.cluster(), { rings: [{ id: 'new', object: { namespace: 'default', name: 'new' } }] });
   await coordination.stop();
+});
+
+/** A gateway beside a free Lease. By default it has all that a leader needs. */
+async function startCandidate({ token = 'a-token-of-sixteen-characters', knowsPods = true, hasCrd = true }) {
+  const clock = createFakeClock();
+  const lines: string[] = [];
+  const holders: string[] = [];
+  const lease = { metadata: { uid: 'lease', resourceVersion: '1' }, spec: { holderIdentity: '' } };
+  const api: WritableApi = {
+    async get(path, _, take) {
+      if (path.endsWith('/gossiprings') && !hasCrd) throw new ApiError('not found', { status: 404 });
+      if (path.endsWith('/leases')) take(lease);
+      return { metadata: { resourceVersion: '1' }, items: [] };
+    },
+    watch: async () => ({ [Symbol.asyncIterator]: () => ({ next: () => new Promise<never>(() => {}) }) }),
+    async send(method, _path, body) {
+      if (method !== 'PATCH') return {};
+      const { spec } = body as typeof lease;
+      holders.push(spec.holderIdentity);
+      return { metadata: { uid: 'lease', resourceVersion: `${holders.length + 1}` }, spec };
+    },
+  };
+  const coordination = new Coordination({
+    api,
+    clock,
+    token,
+    node: 'n',
+    log: recordingLog(lines),
+    notReady: () => [],
+    isPlacedHere: async () => false,
+    queryGateway: unused,
+    gateway: unused,
+    rings: () => [],
+    localPods: () => [],
+    members: () => (knowsPods ? [] : undefined),
+    lastReload: () => ({ successful: true, successMs: 0, problem: undefined }),
+    settings: () => gatewaySchema(fenceSchema.shape).parse({}),
+    installation: { namespace: 'ringfence', release: 'ours', pod: 'gateway' },
+    onSettings() {},
+  });
+  coordination.start();
+  await clock.pass(3_000);
+  return { clock, coordination, holders, lines };
+}
+
+t.test('a gateway takes the Lease only if it has a token, the list of pods and the GossipRings', async (t) => {
+  for (const lack of [{ token: '' }, { knowsPods: false }, { hasCrd: false }])
+    t.strictSame((await startCandidate(lack)).holders, [], JSON.stringify(lack));
+  const { coordination, holders, lines } = await startCandidate({});
+  t.strictSame(holders, ['gateway']);
+  matches(t, coordination.cluster(), { leader: 'gateway', isLeader: true });
+  matches(t, lines, [/^info this gateway is now the leader/]);
+});
+
+t.test('a leader that stops releases the Lease, ends its work, and reports no more', async (t) => {
+  const { clock, coordination, holders, lines } = await startCandidate({});
+  await coordination.stop();
+  t.strictSame([holders, lines.at(-1)], [['gateway', ''], 'info this gateway is no longer the leader']);
+  t.strictSame(coordination.cluster(), { why: 'this gateway has retired' });
+  t.equal((await coordination.handleReportRequest('{"nonce":"n","rosters":[]}', 'token')).status, 503);
+  await clock.pass(60_000);
+  t.strictSame([holders.length, clock.planned()], [2, 0]);
+});
+
+t.test('a gateway says why there is no leader, and keeps its cached specs for a while without the CRD', async (t) => {
+  matches(t, (await startCandidate({ token: '' })).coordination.cluster(), { why: /no write token/ });
+  const { clock, coordination } = await startCandidate({ hasCrd: false });
+  matches(t, coordination.cluster(), { why: /CRD .* is not installed/ });
+  t.equal(coordination.ringSettings(), undefined, 'the API server may still be starting');
+  await clock.pass(120_000);
+  t.strictSame(coordination.ringSettings(), {});
 });
