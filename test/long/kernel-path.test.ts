@@ -18,6 +18,7 @@ const PATIENCE_MS = 180_000;
 const WATCH_MS = 40_000;
 
 t.setTimeout(900_000);
+t.jobs = 2;
 
 async function untilNote(fences: readonly Fence[], wanted: RegExp): Promise<void> {
   for (const fence of fences) {

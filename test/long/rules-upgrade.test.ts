@@ -37,7 +37,9 @@ t.test('an upgrade and a rollback lose no member', { skip }, async (t) => {
     await fences.get(host)?.stop();
     const transparent = { port: GOSSIP_PORT, ...(host.name === 'host' && { host: { user: 0 } }) };
     const admit = { cidrs: hosts.map(({ ipv4 }) => ipv4) };
-    const config = { fences: [{ name: 'ring', cluster: 'ring.prod', stage: 'enforce', transparent, admit }] };
+    // The app keeps running, so a stopping fence would wait for it in vain.
+    const limits = { drainGrace: '0s' };
+    const config = { fences: [{ name: 'ring', cluster: 'ring.prod', stage: 'enforce', transparent, admit, limits }] };
     fences.set(host, await startFence(host, dist, config, { intercept: hasNewRules }));
   };
   const startRing = async (ringHosts: readonly Host[]) => {
