@@ -30,7 +30,7 @@ const OPEN_PORTS = '8300, 8301, 8302, 9746';
 const ALL = 'a1 a2 a3';
 const AGAINST_SPOOFING =
   'table inet vpn { chain input { type filter hook input priority filter; iif "lo" fib saddr type != local drop; }; }';
-const IS_BLOCKED = /gossip\s+cannot\s+pass\s+the\s+fence/;
+const IS_BLOCKED = /gossip\s+cannot\s+pass\s+through\s+the\s+fence/;
 const CONSUL_UNIT = `[Service]
 User=consul
 Environment=GOMAXPROCS=1

@@ -3,6 +3,7 @@
  * a container's network namespace. Old and new rules and fences meet in every combination. The tests on real nodes do
  * the same for gateways.
  */
+
 import t from 'tap';
 import { buildMember } from '../interop/build.ts';
 import { startMember } from '../interop/members.ts';
@@ -11,6 +12,7 @@ import { buildRelease, copyDist, type Dist, RELEASED, requireRelease } from '../
 import { type Fence, startFence } from '../lab/fence.ts';
 import { createLab, type Host } from '../lab/lab.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
+import { matches } from '../matches.ts';
 import { sleep } from '../netns/transparent-kit.ts';
 
 const skip = requireRelease(RELEASED) || requireTools([...LAB_TOOLS, 'go']);
@@ -67,8 +69,11 @@ t.test('an upgrade and a rollback lose no member', { skip }, async (t) => {
     t.equal(count(control, 'leave'), 0, `${when}: the control ring is whole`);
     t.equal(count(ring, 'leave'), 0, `${when}: no member was declared dead`);
   };
-  // The kernel gives new handles to a table or rule that is replaced, even by an identical one.
-  const handlesOf = (host: Host) => host.exec('nft', ['--handle', 'list', 'ruleset']).match(/# handle \d+/g);
+  // `intercept` keeps the installed rules only if they are the ones that its release would install.
+  const interceptAgain = (host: Host) => {
+    const fence = fences.get(host) as Fence;
+    return fence.cli('intercept', '-c', fence.configFile);
+  };
   const chainsOf = (host: Host) => host.exec('nft', ['list', 'ruleset']).match(/chain \S+/g);
   const releasedChains = hosts.map(chainsOf);
 
@@ -79,9 +84,8 @@ t.test('an upgrade and a rollback lose no member', { skip }, async (t) => {
     for (const host of hosts) {
       await start(host, dist, false);
       await expectWhole(host, `${step} of the fence of ${host.name}`);
-      const handles = handlesOf(host);
       await start(host, dist);
-      t.strictNotSame(handlesOf(host), handles, `${step}: the rules of ${host.name} were replaced`);
+      matches(t, interceptAgain(host), /kept table inet ringfence/, `${step}: ${host.name} has that release's rules`);
       await expectWhole(host, `${step} of the rules of ${host.name}`);
     }
   }
