@@ -5,6 +5,7 @@ import { spanText } from '../../../control/adoption/readiness/texts.ts';
 import type { FenceState } from '../../../control/fence/state.ts';
 import {
   BRIEF_DOWNTIME_SHOWN_MS,
+  type Downtime,
   downtimeOf,
   isLong,
   kernelText,
@@ -72,14 +73,19 @@ export function aboutAbsences(fences: readonly FenceState[]): DowntimeOverview |
   return {
     isLong: isLong(away),
     head: capitalised(`${whoWasText(away, fences.length)} down ${lengthText(away)}`),
-    text: sentences(
-      `The process was stopped, frozen or starved of CPU. Meanwhile ${kernelText(away, figure)}.`,
-      isLong(away)
-        ? 'Check for restarts, and check the memory and CPU limits.'
-        : `No action is needed unless it recurs. This notice clears after ${spanText(BRIEF_DOWNTIME_SHOWN_MS)}.`,
-    ),
+    text: downtimeText(away, fences),
     until: time(clock, away.endMs),
   };
+}
+
+function downtimeText(downtime: Downtime, fences: readonly FenceState[]): string {
+  const meanwhile = `Meanwhile ${kernelText(downtime, figure)}.`;
+  // The fence's own problem gives the cause and the remedy.
+  if (fences.some(({ path }) => path.isBlocked?.())) return sentences('Gossip cannot pass through a fence.', meanwhile);
+  const advice = isLong(downtime)
+    ? 'Check for restarts, and check the memory and CPU limits.'
+    : `No action is needed unless it recurs. This notice clears after ${spanText(BRIEF_DOWNTIME_SHOWN_MS)}.`;
+  return sentences('The process was stopped, frozen or starved of CPU.', meanwhile, advice);
 }
 
 function appFact(fences: readonly FenceState[]): RingOverview['facts'][number] {
