@@ -23,7 +23,7 @@ export const LONG_PARTS: readonly LongPart[] = [
   { name: 'nodes-other', minutes: 20, prefixes: ['nodes-'] },
   { name: 'load', minutes: 8, prefixes: ['flood', 'memberlist', 'starved'] },
   { name: 'adoption', minutes: 20, prefixes: ['adoption-', 'encryption'] },
-  { name: 'timers', minutes: 25, prefixes: ['default-timers', 'consul-', 'ring-life', 'recycled'] },
+  { name: 'timers', minutes: 12, prefixes: ['consul-', 'ring-life', 'recycled'] },
   { name: 'frames', minutes: 20, prefixes: ['differential', 'arm64'] },
   { name: 'kernels', minutes: 30, prefixes: ['kernels'] },
   OTHER,

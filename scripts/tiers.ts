@@ -104,8 +104,7 @@ export function groupOf(file: string): Group {
 export const HEAVY = /^test\/(long\/(adoption-|encryption\.)|kubernetes\/rig\/(rings|sidecar)\/)/;
 
 /** These take long. They start first, so that the run does not end with one of them running alone. */
-export const STARTS_FIRST =
-  /^test\/(long\/default-timers|interop\/verdicts|netns\/mesh|proxy\/transparent\/tcp\/same-tests|simulation\/)/;
+export const STARTS_FIRST = /^test\/(interop\/verdicts|netns\/mesh|proxy\/transparent\/tcp\/same-tests|simulation\/)/;
 
 /** The quick tests of these directories must cover every line and function of the same directories in src. */
 export const COVERED = ['core', 'commands/inspect/capture', 'control/adoption/readiness'];

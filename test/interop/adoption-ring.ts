@@ -53,16 +53,6 @@ export const SHORT: Pace = {
   goneMs: 13_000,
 };
 
-/** Fences as they are by default. */
-export const BY_DEFAULT: Pace = {
-  memory: {},
-  limits: {},
-  grace: '60s',
-  safeMs: 900_000,
-  exactMs: 120_000,
-  goneMs: 100_000,
-};
-
 /** Where one member lives; the place outlives its agents and fences. */
 export interface Seat {
   readonly name: string;
