@@ -12,7 +12,7 @@ const OTHER: LongPart = { name: 'other', minutes: 22, prefixes: [] };
 
 /** A file belongs to the first part that fits it. So a new file that no row names runs in `nodes-other` or in `other`. */
 export const LONG_PARTS: readonly LongPart[] = [
-  { name: 'nodes-ci', minutes: 19, prefixes: ['nodes-labels', 'nodes-tutorial', 'nodes-readme', 'nodes-days'] },
+  { name: 'nodes-defaults', minutes: 19, prefixes: ['nodes-labels', 'nodes-tutorial', 'nodes-readme', 'nodes-days'] },
   { name: 'nodes-unfenced', minutes: 12, prefixes: ['nodes-neighbours', 'nodes-await-gateway'] },
   { name: 'nodes-starts', minutes: 19, prefixes: ['nodes-reboot', 'nodes-late-label'] },
   { name: 'nodes-objects', minutes: 24, prefixes: ['nodes-ring-object', 'nodes-mixed'] },

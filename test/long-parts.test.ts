@@ -32,6 +32,6 @@ t.test('every part is documented, and each of its prefixes gives it a file', asy
 
 t.test('a part or a path chooses files, and an unknown part is refused', async (t) => {
   t.equal(list('--part=frames').stdout, 'frames test/long/arm64.test.ts\nframes test/long/differential.test.ts\n');
-  t.equal(list('nodes-days').stdout, 'nodes-ci test/long/nodes-days.test.ts\n');
-  matches(t, list('--part=bogus'), { status: 64, stdout: '', stderr: /with one of: nodes-ci, / });
+  t.equal(list('nodes-days').stdout, 'nodes-defaults test/long/nodes-days.test.ts\n');
+  matches(t, list('--part=bogus'), { status: 64, stdout: '', stderr: /with one of: nodes-defaults, / });
 });

@@ -1,4 +1,4 @@
-/** One short, fixed day on real nodes, for CI. `npm run soak` draws others. */
+/** One short, fixed day on real nodes. `npm run soak` draws others. */
 import t from 'tap';
 import { readDay } from '../days/draw.ts';
 import { playDay } from '../days/play.ts';

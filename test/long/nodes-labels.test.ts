@@ -1,4 +1,4 @@
-/** Rings as common charts install them, behind gateways that were told nothing but `stage=auto`. All timers are the defaults. CI runs it. */
+/** Rings as common charts install them, behind gateways that were told nothing but `stage=auto`. All timers are the defaults. */
 import t, { type Test } from 'tap';
 import {
   type Cluster,

@@ -1,4 +1,4 @@
-/** The README's commands for Kubernetes, word for word and with the default timers, on real nodes that have room for one gateway and no more. CI runs it. */
+/** The README's commands for Kubernetes, word for word and with the default timers, on real nodes that have room for one gateway and no more. */
 import { readFileSync } from 'node:fs';
 import t, { type Test } from 'tap';
 import { onlyAlerts, testRules } from '../deploy/promtool.ts';
