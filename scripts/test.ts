@@ -19,8 +19,8 @@ import {
   type Group,
   groupOf,
   HEAVY,
-  STARTS_FIRST,
   sharesProcess,
+  startsFirst,
   TIERS,
   type TierName,
 } from './tiers.ts';
@@ -131,7 +131,7 @@ function tierEnvironment(): NodeJS.ProcessEnv {
 async function runGroup(group: Group, env: NodeJS.ProcessEnv): Promise<FileResult[]> {
   const members = files
     .filter((file) => groupOf(file) === group)
-    .sort((a, b) => Number(STARTS_FIRST.test(b)) - Number(STARTS_FIRST.test(a)));
+    .sort((a, b) => Number(startsFirst(b)) - Number(startsFirst(a)));
   if (members.length === 0) return [];
   console.log(`${group.title}: ${members.length} files`);
   return runTests(batchesOf(members), {

@@ -104,7 +104,19 @@ export function groupOf(file: string): Group {
 export const HEAVY = /^test\/(long\/(adoption-|encryption\.)|kubernetes\/rig\/(rings|sidecar)\/)/;
 
 /** These take long. They start first, so that the run does not end with one of them running alone. */
-export const STARTS_FIRST = /^test\/(interop\/verdicts|netns\/mesh|proxy\/transparent\/tcp\/same-tests|simulation\/)/;
+const STARTS_FIRST = [
+  'test/interop/verdicts.',
+  'test/kubernetes/rig/tenants.',
+  'test/netns/gateway-proof.',
+  'test/netns/hold.',
+  'test/netns/mesh.',
+  'test/proxy/transparent/tcp/same-tests.',
+  'test/simulation/',
+];
+
+export function startsFirst(file: string): boolean {
+  return STARTS_FIRST.some((prefix) => file.startsWith(prefix));
+}
 
 /** The quick tests of these directories must cover every line and function of the same directories in src. */
 export const COVERED = ['core', 'commands/inspect/capture', 'control/adoption/readiness'];
