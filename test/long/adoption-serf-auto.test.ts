@@ -1,6 +1,6 @@
 /**
- * `stage: auto` with real serf agents: six fences take a bare ring to enforce by themselves; and with one member never fenced they stop before
- * they cut it, and name it.
+ * `stage: auto` with real Serf agents. While one member has no fence, the other fences stop before they would cut it
+ * off, and name it. Once it has a fence, all six advance to `enforce`.
  */
 
 import type { Test } from 'tap';
@@ -24,16 +24,6 @@ const HOLD_MS = 25_000;
 const NAME_MS = 15_000;
 
 t.setTimeout(840_000);
-
-t.test('hands-free', { skip }, async (t) => {
-  const auto = await createAutoRing(t, 'autosix', MEMBERS);
-  for (const name of MEMBERS) await auto.rollIn(name);
-  await t.resolves(auto.untilAll('enforce', ENFORCE_MS), 'six fences are at enforce');
-  await byItself(t, auto);
-  await auto.watch(6_000);
-  await auto.ring.complete();
-  await auto.assertCalm(t);
-});
 
 /** That it was auto which took each step, one at a time, and said so. */
 async function byItself(t: Test, { ring, seenMs }: AutoRing): Promise<void> {
