@@ -14,7 +14,11 @@ interface Workflow {
 }
 
 const FOLDER = '.github/workflows';
-const COMMANDS: Readonly<Record<string, string>> = { 'ci.yml': '.ci/run', 'release.yml': 'npm run release' };
+const COMMANDS: Readonly<Record<string, string>> = {
+  'ci.yml': '.ci/run',
+  'nightly.yml': '.ci/run long',
+  'release.yml': 'npm run release',
+};
 const workflows = readdirSync(FOLDER).map((name) => ({ name, text: readFileSync(join(FOLDER, name), 'utf8') }));
 
 t.test('actionlint accepts them', { skip: requireTools(['go']) }, async (t) => {
