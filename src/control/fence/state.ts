@@ -64,7 +64,15 @@ export interface FenceState {
   };
   readonly path: Pick<
     DataPath,
-    'engine' | 'counts' | 'appUp' | 'bypassDropped' | 'whyTaken' | 'whyBypassed' | 'absences' | 'floodGuard'
+    | 'engine'
+    | 'counts'
+    | 'appUp'
+    | 'bypassDropped'
+    | 'whyTaken'
+    | 'whyBypassed'
+    | 'absences'
+    | 'isBlocked'
+    | 'floodGuard'
   >;
   /** Why the fence chose its engine (the `portable` or `linux` implementation of the data path), in one line. */
   readonly engineReason: string;
