@@ -15,7 +15,7 @@ const MODULES = [
   ...['core/protocol', 'core/policy', 'core/gossip'],
   'proxy',
   ...['inputs/kubernetes', 'inputs/config', 'inputs/discovery'],
-  ...['control/adoption', 'control/probe', 'control/identity', 'control/health', 'control/telemetry'],
+  ...['control/api', 'control/adoption', 'control/probe', 'control/identity', 'control/health', 'control/telemetry'],
   ...['control/fence', 'control/ring'],
   ...['report/findings', 'report/handover', 'report/metrics', 'report/admin', 'report/page'],
   ...['modes/run', 'modes/gateway', 'modes/leader', 'modes/assembly', 'modes/sidecar', 'modes/webhook'],
@@ -172,6 +172,15 @@ t.test("no comment in src is wider than the formatter's line width", async (t) =
       .flatMap((line, i) => (isWideComment(line) ? `${path.relative(ROOT, file)}:${i + 1}` : [])),
   );
   t.strictSame(wide, []);
+});
+
+t.test("the server and the web UI import only the types of the admin API's contract", async (t) => {
+  const valueImport = /^(import|export) (?!type )[^;]*\/control\/api\//m;
+  const reporting = FILES.filter((file) => moduleOf(file).startsWith('report/'));
+  t.strictSame(
+    reporting.filter((file) => valueImport.test(readFileSync(file, 'utf8'))),
+    [],
+  );
 });
 
 t.test('every module of src has its place in the order', async (t) => {

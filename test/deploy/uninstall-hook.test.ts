@@ -5,15 +5,16 @@
 import { readFileSync } from 'node:fs';
 import { runInNewContext } from 'node:vm';
 import t from 'tap';
+import type { FenceStatus } from '../../src/control/api/status.ts';
 import { STAGE_INDEX, type Stage } from '../../src/core/policy/stage.ts';
-import type { FenceStatus } from '../../src/report/admin/status.ts';
 import { lacks, matches } from '../matches.ts';
 
 /** The hook's imports are replaced with globals. */
 const SOURCE = readFileSync('deploy/chart/files/uninstall-hook.mjs', 'utf8').replace(/^import .*$/gm, '');
 const READY = 'The fences are ready to be removed.';
 
-interface MockFence extends Pick<FenceStatus, 'name' | 'cluster' | 'label' | 'stage' | 'app' | 'wire'> {
+interface MockFence extends Pick<FenceStatus, 'name' | 'cluster' | 'label' | 'app' | 'wire'> {
+  stage: Stage;
   /** How many more requests it refuses because another stage change is in progress. */
   busyFor: number;
   /** The stages that it has been forced to, in order. */

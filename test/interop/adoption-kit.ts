@@ -2,8 +2,8 @@
 import type { Test } from 'tap';
 import type { ObjectionCode, Readiness } from '../../src/control/adoption/readiness/readiness.ts';
 import type { StageOrigin } from '../../src/control/adoption/stage-guard.ts';
+import type { AdoptionFence } from '../../src/control/api/adoption.ts';
 import type { Stage } from '../../src/core/policy/stage.ts';
-import type { AdoptionFence } from '../../src/report/admin/adoption.ts';
 import type { Fence } from '../lab/fence.ts';
 import { fetchIn } from '../lab/http.ts';
 import type { Host } from '../lab/lab.ts';

@@ -1,7 +1,7 @@
 /** A force-deleted pod's app keeps running for a moment. Its responses must not keep its address on the allowlist. */
 import { existsSync, readFileSync } from 'node:fs';
 import t from 'tap';
-import type { Status } from '../../src/report/admin/status.ts';
+import type { Status } from '../../src/control/api/status.ts';
 import { copyDist } from '../lab/dist.ts';
 import { ADMIN_PORT, startGateway } from '../lab/gateway.ts';
 import { createLab } from '../lab/lab.ts';

@@ -1,7 +1,7 @@
 /** Tempo's chart sets a cluster label, and a gateway learns that. Against written settings it must not advance: the apps would drop each other's gossip. */
 import t from 'tap';
+import type { Status } from '../../src/control/api/status.ts';
 import type { Overview } from '../../src/report/admin/overview/model.ts';
-import type { Status } from '../../src/report/admin/status.ts';
 import { copyDist } from '../lab/dist.ts';
 import { startGateway } from '../lab/gateway.ts';
 import { createLab } from '../lab/lab.ts';

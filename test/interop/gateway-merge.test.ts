@@ -1,8 +1,8 @@
 /** Two rings of serf without any label merge behind a gateway that rejects nothing yet: it says so, and whose members they are. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from 'tap';
+import type { Status } from '../../src/control/api/status.ts';
 import type { Overview } from '../../src/report/admin/overview/model.ts';
-import type { Status } from '../../src/report/admin/status.ts';
 import { copyDist } from '../lab/dist.ts';
 import { startGateway } from '../lab/gateway.ts';
 import { createLab } from '../lab/lab.ts';

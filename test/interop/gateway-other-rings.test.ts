@@ -1,7 +1,7 @@
 /** A pod meets another ring before it has its fence. At `accept` it brings nothing of that ring to ours, and becomes clean itself. */
 
 import t from 'tap';
-import type { Status } from '../../src/report/admin/status.ts';
+import type { Status } from '../../src/control/api/status.ts';
 import { copyDist } from '../lab/dist.ts';
 import { startGateway } from '../lab/gateway.ts';
 import { createLab, type Host } from '../lab/lab.ts';

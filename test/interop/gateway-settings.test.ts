@@ -1,7 +1,7 @@
 /** No stage comes by surprise at a gateway: neither by an annotation, nor from an installation that was removed. */
 import { existsSync } from 'node:fs';
 import t from 'tap';
-import type { Status } from '../../src/report/admin/status.ts';
+import type { Status } from '../../src/control/api/status.ts';
 import { copyDist } from '../lab/dist.ts';
 import { startGateway } from '../lab/gateway.ts';
 import { createLab } from '../lab/lab.ts';

@@ -1,6 +1,6 @@
 /** A pod with `hostUsers: false` gossips through its fence like any other, although the kernel rules there cannot see the gateway's uid. */
 import t from 'tap';
-import type { Status } from '../../src/report/admin/status.ts';
+import type { Status } from '../../src/control/api/status.ts';
 import { copyDist } from '../lab/dist.ts';
 import { startGateway } from '../lab/gateway.ts';
 import { createLab } from '../lab/lab.ts';

@@ -1,8 +1,8 @@
 /** Real dskit members beside pods that never open their gossip port, behind sidecars and behind a gateway without a leader. */
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
+import type { Status } from '../../src/control/api/status.ts';
 import type { Overview } from '../../src/report/admin/overview/model.ts';
-import type { Status } from '../../src/report/admin/status.ts';
 import { onlyAlerts, testRules } from '../deploy/promtool.ts';
 import { GOSSIP_PORT, type Role } from '../lab/chart-shapes.ts';
 import { copyDist } from '../lab/dist.ts';

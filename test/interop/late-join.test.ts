@@ -1,7 +1,7 @@
 /** Pods that are faster than their fences at `enforce`: their only join fails, and the fences make up for it. */
 import { randomBytes } from 'node:crypto';
 import t, { type Test } from 'tap';
-import type { Status } from '../../src/report/admin/status.ts';
+import type { Status } from '../../src/control/api/status.ts';
 import { copyDist } from '../lab/dist.ts';
 import { startGateway } from '../lab/gateway.ts';
 import { createLab, type Host, type Lab } from '../lab/lab.ts';

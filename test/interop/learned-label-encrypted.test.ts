@@ -1,6 +1,6 @@
 /** Apps that encrypt their gossip begin to set a label, change it and drop it, one by one, behind fences that have the key. */
 import t from 'tap';
-import type { Status } from '../../src/report/admin/status.ts';
+import type { Status } from '../../src/control/api/status.ts';
 import { copyDist } from '../lab/dist.ts';
 import { startFence } from '../lab/fence.ts';
 import { createLab } from '../lab/lab.ts';

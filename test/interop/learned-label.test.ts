@@ -1,6 +1,6 @@
 /** Apps begin to set a label, change it and drop it, one by one, behind fences that were told nothing of labels. */
 import t, { type Test } from 'tap';
-import type { Status } from '../../src/report/admin/status.ts';
+import type { Status } from '../../src/control/api/status.ts';
 import { copyDist } from '../lab/dist.ts';
 import { type Fence, startFence } from '../lab/fence.ts';
 import { createLab, type Host, type Lab } from '../lab/lab.ts';

@@ -1,7 +1,7 @@
 /** Real members that gossip on different ports. The scenarios mostly wait, so they run concurrently. */
 import t, { type Test } from 'tap';
+import type { Status } from '../../src/control/api/status.ts';
 import type { Overview } from '../../src/report/admin/overview/model.ts';
-import type { Status } from '../../src/report/admin/status.ts';
 import { copyDist, type Dist } from '../lab/dist.ts';
 import { startDns } from '../lab/dns.ts';
 import { type Fence, startFence } from '../lab/fence.ts';

@@ -1,6 +1,6 @@
 /** A ring of sidecars follows the advice of `status --fleet`, from no cluster label to its own label and no fences. */
 import t from 'tap';
-import type { LabelHandover } from '../../src/control/telemetry/gateway-state.ts';
+import type { LabelHandover } from '../../src/control/api/summaries.ts';
 import { TAKE_APP_LABEL_VARIABLE } from '../../src/inputs/config/resolve.ts';
 import { copyDist } from '../lab/dist.ts';
 import { startDns } from '../lab/dns.ts';

@@ -1,7 +1,7 @@
 /** A member that gets no CPU for some seconds is no new owner of its address: a table for it waits, and is not rejected. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from 'tap';
-import type { Status } from '../../src/report/admin/status.ts';
+import type { Status } from '../../src/control/api/status.ts';
 import { copyDist } from '../lab/dist.ts';
 import { startGateway } from '../lab/gateway.ts';
 import { createLab } from '../lab/lab.ts';

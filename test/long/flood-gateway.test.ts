@@ -1,7 +1,7 @@
 /** The rings of a node share one gateway. While one of them is flooded, the other gossips on and takes a new member. */
 import { setPriority } from 'node:os';
 import t from 'tap';
-import type { Status } from '../../src/report/admin/status.ts';
+import type { Status } from '../../src/control/api/status.ts';
 import { addFlooder, flood } from '../interop/flood-stand.ts';
 import { type Agent, allAlive, assertQuiet, SERF_PORT, startAgent, startRing } from '../interop/serf-agents.ts';
 import { marksOf } from '../interop/serf-stand.ts';

@@ -6,7 +6,7 @@
  * A record is the sorted set of an answer's values with their paths. Times, and numbers that depend on timing, are masked.
  */
 import t, { type Test } from 'tap';
-import type { Status } from '../../src/report/admin/status.ts';
+import type { Status } from '../../src/control/api/status.ts';
 import { type Agent, startRing } from '../interop/serf-agents.ts';
 import { copyDist } from '../lab/dist.ts';
 import { startGateway } from '../lab/gateway.ts';

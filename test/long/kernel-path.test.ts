@@ -1,6 +1,6 @@
 /** Real dskit members whose fences open the kernel path: what it passes, what closes it, and a recycled address while it is open. */
 import t, { type Test } from 'tap';
-import type { Status } from '../../src/report/admin/status.ts';
+import type { Status } from '../../src/control/api/status.ts';
 import { instances, RING_KEY, shares, startKv } from '../interop/kv-peers.ts';
 import { eventually, type Peer } from '../interop/peers.ts';
 import { holdEach } from '../interop/recycled.ts';

@@ -1,10 +1,10 @@
 /** Rings take their steps as a whole on real nodes, with the default timers. PARTINGS sets how often merged rings are parted. */
 
 import t, { type Test } from 'tap';
+import type { AdoptionFence } from '../../src/control/api/adoption.ts';
 import type { Stage } from '../../src/core/policy/stage.ts';
 import { LEASE_MS } from '../../src/inputs/kubernetes/election.ts';
 import { ROSTER_TTL_MS } from '../../src/modes/leader/follower.ts';
-import type { AdoptionFence } from '../../src/report/admin/adoption.ts';
 import { type Cluster, NODES, type Pod, sleep, startCluster, waitUntil } from '../kubernetes/rig/nodes/cluster.ts';
 import * as gateways from '../kubernetes/rig/nodes/gateways.ts';
 import { ringName, setSpec, statusOf, waitFor } from '../kubernetes/rig/nodes/ring-objects.ts';

@@ -1,8 +1,8 @@
 /** Two rings of serf merge behind a gateway. An operator who does what the overview says parts them again, and restarts nobody. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from 'tap';
+import type { Status } from '../../src/control/api/status.ts';
 import type { Overview } from '../../src/report/admin/overview/model.ts';
-import type { Status } from '../../src/report/admin/status.ts';
 import { eventually } from '../interop/peers.ts';
 import { type Agent, startRing } from '../interop/serf-agents.ts';
 import { copyDist } from '../lab/dist.ts';

@@ -2,8 +2,8 @@
 import { cpSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
+import type { Status } from '../../src/control/api/status.ts';
 import { TEST_INTERVAL_MS } from '../../src/modes/gateway/rules-watch.ts';
-import type { Status } from '../../src/report/admin/status.ts';
 import { copyDist, FENCE_UID } from '../lab/dist.ts';
 import { startGateway } from '../lab/gateway.ts';
 import { fetchIn } from '../lab/http.ts';

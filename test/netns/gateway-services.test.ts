@@ -1,7 +1,7 @@
 /** Joins through a ClusterIP behind a gateway. The node plays kube-proxy with stale endpoints: every ClusterIP leads to another ring's unfenced pod. */
 import t from 'tap';
+import type { Status } from '../../src/control/api/status.ts';
 import { encodePushPull, NODE_STATE } from '../../src/core/protocol/messages.ts';
-import type { Status } from '../../src/report/admin/status.ts';
 import { copyDist } from '../lab/dist.ts';
 import { type LabPod, startGateway } from '../lab/gateway.ts';
 import { createLab } from '../lab/lab.ts';

@@ -1,7 +1,7 @@
 /** `ringfence gateway` as on a node: pods come and go, and their rings stay apart. */
 import t from 'tap';
+import type { Status } from '../../src/control/api/status.ts';
 import type { Overview } from '../../src/report/admin/overview/model.ts';
-import type { Status } from '../../src/report/admin/status.ts';
 import { copyDist } from '../lab/dist.ts';
 import { startGateway } from '../lab/gateway.ts';
 import { createLab } from '../lab/lab.ts';

@@ -1,8 +1,8 @@
 /** What the kernel passes while a fence is frozen or dead, in both families, with stand-ins for the members. */
 import t from 'tap';
+import type { Status } from '../../src/control/api/status.ts';
 import { encodeOrder, ORDER } from '../../src/proxy/transparent/hold/messages.ts';
 import { POD_LAYOUT } from '../../src/proxy/transparent/kernel/layout.ts';
-import type { Status } from '../../src/report/admin/status.ts';
 import { copyDist, FENCE_UID } from '../lab/dist.ts';
 import { startGateway } from '../lab/gateway.ts';
 import { createLab, type Host } from '../lab/lab.ts';

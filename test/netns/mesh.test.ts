@@ -1,6 +1,6 @@
 /** A mesh counts by whether it takes the gossip port, whenever it comes, and gossip goes on beside it. */
 import t, { type Test } from 'tap';
-import type { Status } from '../../src/report/admin/status.ts';
+import type { Status } from '../../src/control/api/status.ts';
 import { buildRelease, copyDist, requireRelease } from '../lab/dist.ts';
 import { startGateway } from '../lab/gateway.ts';
 import { fetchIn } from '../lab/http.ts';

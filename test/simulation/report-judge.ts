@@ -1,6 +1,6 @@
 /** What the GossipRing and the gateways may report at one moment, given what the members themselves have noticed. Pure. */
 
-import type { ShownSignal } from '../../src/report/admin/overview/model.ts';
+import type { ReportedSignal } from '../../src/control/api/summaries.ts';
 import { rowOf } from '../../src/report/findings/finding.ts';
 import { NETWORK_CODES } from '../days/judge.ts';
 import type { Protocol } from './model/firewall.ts';
@@ -46,7 +46,7 @@ export interface Report {
   readonly kind?: string | undefined;
   /** Whether `status --exit-code` would exit with 0 for that verdict. */
   readonly isHealthy: boolean;
-  readonly signals?: readonly ShownSignal[] | undefined;
+  readonly signals?: readonly ReportedSignal[] | undefined;
   readonly findings: readonly { readonly code: string; readonly text: string }[];
 }
 

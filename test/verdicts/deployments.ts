@@ -1,7 +1,7 @@
 /** The ways to fence a ring: a fence on each host, a sidecar in each pod, or one gateway for all pods. */
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
-import type { Status } from '../../src/report/admin/status.ts';
+import type { Status } from '../../src/control/api/status.ts';
 import { eventually } from '../interop/alertmanagers.ts';
 import type { Dist } from '../lab/dist.ts';
 import { type Fence, startFence } from '../lab/fence.ts';

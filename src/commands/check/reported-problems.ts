@@ -4,7 +4,7 @@
  */
 
 import { groups } from '../../base/process/group-by.ts';
-import type { ReportedSignal } from '../../control/telemetry/gateway-state.ts';
+import type { ReportedSignal } from '../../control/api/summaries.ts';
 import type { RingStatus } from '../../modes/leader/status.ts';
 import { oneOfEachCode, rowOf } from '../../report/findings/finding.ts';
 import { isBroken } from '../../report/findings/row.ts';

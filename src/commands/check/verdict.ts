@@ -9,10 +9,10 @@
 
 import { groups } from '../../base/process/group-by.ts';
 import { count } from '../../base/terminal/text.ts';
+import type { ReportedSignal } from '../../control/api/summaries.ts';
 import type { Stage } from '../../core/policy/stage.ts';
 import { ringIdOf } from '../../inputs/config/resolve.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
-import type { ShownSignal } from '../../report/admin/overview/model.ts';
 import type { FindingCode } from '../../report/findings/table.ts';
 import { judgeAdvertised } from './advertised.ts';
 import { type Cluster, type Facts, indexCluster, memberText } from './cluster.ts';
@@ -52,7 +52,7 @@ export interface RingCheck {
   readonly parts: readonly (readonly string[])[];
   readonly findings: readonly CheckFinding[];
   /** The signals in the ring's GossipRing. Empty if it has none, or is out of date. */
-  readonly signals: readonly ShownSignal[];
+  readonly signals: readonly ReportedSignal[];
   /** Messages that do not affect the verdict. */
   readonly notes: readonly string[];
 }

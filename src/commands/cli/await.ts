@@ -5,7 +5,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { CliError, EXIT, oneLine } from '../../base/process/exit.ts';
 import { parseDuration } from '../../inputs/config/units.ts';
-import { probeAdmin } from './client/admin.ts';
+import { probeAdmin } from './client/transport.ts';
 
 const POLL_MS = 200;
 

@@ -1,10 +1,13 @@
 /** `ringfence rejoin`: makes a fence join the halves of a split ring, and prints the outcome for each member. */
-import { CliError, EXIT } from '../../base/process/exit.ts';
+import { CliError, EXIT, oneLine } from '../../base/process/exit.ts';
 import { groupBy } from '../../base/process/group-by.ts';
 import { paragraph } from '../../base/terminal/layout.ts';
 import { print, Refusal } from '../../base/terminal/print.ts';
 import { toned } from '../../base/terminal/text.ts';
-import { callAdmin, type Fields, fieldsOf, listOf, textOf } from './client/admin.ts';
+import { isComplete, readResponse } from '../../control/api/read.ts';
+import { rejoinSchema } from '../../control/api/rejoin.ts';
+import { callAdmin } from './client/admin.ts';
+import { nameAndAddress } from './client/obstacles.ts';
 import { findRing, type RingChoice } from './client/other-gateways.ts';
 
 /**
@@ -17,29 +20,24 @@ const TIMEOUT_MS = 90_000;
 export async function rejoin(flags: RingChoice): Promise<number> {
   const { admin } = await findRing(flags);
   const call = { admin, token: flags.token, signs: admin !== flags.admin, timeoutMs: TIMEOUT_MS };
-  const { ring, fence, members } = fieldsOf(
-    await callAdmin({ ...call, path: '/api/v1/rejoin', body: { ring: flags.ring } }),
-  );
-  if (!Array.isArray(members)) throw new CliError(EXIT.failure, ['ringfence: the response did not come from a fence']);
-  const rows = listOf(members).map(fieldsOf);
-  const joined = rows.filter(({ outcome }) => outcome === 'joined');
-  if (rows.length === 0)
-    print([`${textOf(ring)}: nothing to do, because ${textOf(fence)} already sees every expected member`]);
-  print(joined.map((row) => toned('good', `${whoText(row)}: joined`)));
-  if (joined.length === rows.length) return EXIT.ok;
+  const body = await callAdmin({ ...call, path: '/api/v1/rejoin', body: { ring: flags.ring } });
+  const response = readResponse(rejoinSchema, body);
+  if (response === undefined || !isComplete(response.members))
+    throw new CliError(EXIT.failure, ['ringfence: the response did not come from a fence']);
+  const { ring, fence, members } = response;
+  const joined = members.filter(({ outcome }) => outcome === 'joined');
+  if (members.length === 0) print([`${ring}: nothing to do, because ${fence} already sees every expected member`]);
+  print(joined.map((member) => toned('good', `${nameAndAddress(member)}: joined`)));
+  if (joined.length === members.length) return EXIT.ok;
   const reasons = groupBy(
-    rows.filter(({ outcome }) => outcome !== 'joined'),
-    ({ outcome, why }) => `${textOf(outcome)}: ${textOf(why)}`,
+    members.filter(({ outcome }) => outcome !== 'joined'),
+    ({ outcome, why }) => (why === null ? outcome : `${outcome}: ${oneLine(why)}`),
   );
   throw new Refusal([
     toned(
       'bad',
-      `ringfence: ${textOf(ring)}: ${joined.length} of ${rows.length} missing members joined the part of the split ring that contains ${textOf(fence)}`,
+      `ringfence: ${ring}: ${joined.length} of ${members.length} missing members joined the part of the split ring that contains ${fence}`,
     ),
-    ...[...reasons].map(([why, some]) => paragraph('  ', `${some.map(whoText).join(', ')}: ${why}`, 4)),
+    ...[...reasons].map(([why, some]) => paragraph('  ', `${some.map(nameAndAddress).join(', ')}: ${why}`, 4)),
   ]);
-}
-
-function whoText({ name, address }: Fields): string {
-  return [textOf(name), textOf(address)].filter((part) => part !== undefined).join(' ');
 }

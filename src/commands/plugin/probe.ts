@@ -1,12 +1,13 @@
 /** Tests whether a gateway works by reading its overview, which also lists its rings. A probe changes nothing. */
 
 import { SYSTEM_CLOCK } from '../../base/process/clock.ts';
+import { overviewSchema } from '../../control/api/overview.ts';
+import { readResponse } from '../../control/api/read.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { DEFAULT_ADMIN } from '../../report/admin/http.ts';
 import type { Overview } from '../../report/admin/overview/model.ts';
 import { kubectlForwarder, PortForwardForbidden } from '../check/port-forward.ts';
-import { ANSWER_MAX_BYTES } from '../cli/client/admin.ts';
-import { isOverview } from '../cli/client/overview.ts';
+import { ANSWER_MAX_BYTES } from '../cli/client/transport.ts';
 import type { Cluster } from './context.ts';
 import { execArgs } from './exec.ts';
 import { KubectlError, runKubectl } from './kubectl.ts';
@@ -60,7 +61,7 @@ export function portForwardProbe(cluster: Cluster): Probe {
 }
 
 function parseOverview(text: string): Overview {
-  const answer: unknown = JSON.parse(text);
-  if (!isOverview(answer)) throw new Error('its admin API returned no ring status');
-  return answer;
+  const overview = readResponse(overviewSchema, JSON.parse(text));
+  if (overview === undefined) throw new Error('its admin API returned no ring status');
+  return overview;
 }

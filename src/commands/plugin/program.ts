@@ -4,8 +4,8 @@ import { Command, InvalidArgumentError } from 'commander';
 import { VERSION } from '../../base/process/version.ts';
 import { addTargetFlags, type Target } from '../check/target.ts';
 import { check } from './check.ts';
-import { type DashboardFlags, dashboard } from './dashboard.ts';
-import { type PluginFlags, rejoin, stage, status, watch } from './gateway-commands.ts';
+import type { DashboardFlags } from './dashboard.ts';
+import type { PluginFlags } from './gateway-commands.ts';
 
 interface GlobalFlags extends Target {
   readonly namespace?: readonly string[];
@@ -62,27 +62,34 @@ export function createProgram(finish: (exitCode: number) => void): Command {
       .option('--ring <name>', RING_HELP)
       .option('--release <name>', 'the Helm release, if there are several installations')
       .option('--node <name>', "use this node's gateway (default: any that responds)");
-  const passThrough = (command: Command, run: (flags: PluginFlags, args: readonly string[]) => Promise<number>) =>
+  // The commands are loaded on demand, because `check` and the help need none of the admin API's schemas.
+  const passThrough = (command: Command, name: 'status' | 'stage' | 'watch' | 'rejoin'): Command =>
     command
       .allowUnknownOption()
       .allowExcessArguments()
-      .action(async () => finish(await run(flagsOf(command), command.args)));
+      .action(async () => {
+        const commands = await import('./gateway-commands.ts');
+        finish(await commands[name](flagsOf(command), command.args));
+      });
 
-  passThrough(gatewayCommand('status', 'show the health and the members of each ring, across all nodes'), status)
+  passThrough(gatewayCommand('status', 'show the health and the members of each ring, across all nodes'), 'status')
     .option('--fence <name>', 'show the view of one fence, named NAMESPACE/POD')
     .addHelpText('after', STATUS_HELP);
-  passThrough(gatewayCommand('stage', 'change the stage of a whole ring'), stage)
+  passThrough(gatewayCommand('stage', 'change the stage of a whole ring'), 'stage')
     .argument('<stage>', 'observe, accept, label or enforce')
     .addHelpText('after', STAGE_HELP);
-  passThrough(gatewayCommand('watch', 'show a ring live in the terminal'), watch).option(
+  passThrough(gatewayCommand('watch', 'show a ring live in the terminal'), 'watch').option(
     '--fence <name>',
     'show the view of one fence, named NAMESPACE/POD',
   );
   gatewayCommand('dashboard', 'forward the web UI to this machine, and open it in a browser')
     .option('--port <port>', 'the port on 127.0.0.1 (default: a free one)', parsePort)
     .option('--no-open', 'only print the URL; BROWSER=none has the same effect')
-    .action((_, command: Command) => dashboard(flagsOf<DashboardFlags>(command)));
-  passThrough(gatewayCommand('rejoin', 'join the halves of a split ring'), rejoin);
+    .action(async (_, command: Command) => {
+      const { dashboard } = await import('./dashboard.ts');
+      await dashboard(flagsOf<DashboardFlags>(command));
+    });
+  passThrough(gatewayCommand('rejoin', 'join the halves of a split ring'), 'rejoin');
   program
     .command('check')
     .description('find merged, split and unprotected rings; read-only, and needs no installation')

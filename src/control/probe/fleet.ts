@@ -8,6 +8,7 @@
 
 import { type IncomingMessage, request } from 'node:http';
 import { isDeepStrictEqual } from 'node:util';
+import * as z from 'zod';
 import type { Clock } from '../../base/process/clock.ts';
 import { groupBy } from '../../base/process/group-by.ts';
 import { PEER_PORTS_MAX } from '../../core/gossip/other-ports.ts';
@@ -19,6 +20,8 @@ import { hexOf } from '../../core/protocol/codec/text.ts';
 import { type FenceConfig, ringIdOf } from '../../inputs/config/resolve.ts';
 import type { Network } from '../../proxy/network.ts';
 import type { Evidence, FenceProblem, FenceReport, UnusedFence } from '../adoption/readiness/evidence.ts';
+import { BRIEF_ADOPTION_PATH, type PeerFence, peerFenceSchema } from '../api/peer-fence.ts';
+import { evidenceOf, isComplete, readResponse } from '../api/read.ts';
 import { ProbeRotation } from './rotation.ts';
 import { createRounds, ROUND_TARGETS_MAX, visitNow } from './rounds.ts';
 import { createSingleFlight, noSharing, type Share } from './shared-answers.ts';
@@ -411,65 +414,17 @@ export function createFleet(options: FleetOptions): Fleet {
   };
 }
 
-/**
- * The request path. The response is `{version, fences: [{cluster, label (hex), member (string or null), stage,
- * starting, …}]}`.
- */
-export const ADOPTION_PATH = '/api/v1/adoption?brief=true';
-
 /** The maximum size of a response. It is twice what 64 fences with the longest names need. */
 export const ADMIN_ANSWER_MAX_BYTES = 256 * 1024;
 
 /** The maximum number of fences in one response. It is higher than a configuration allows. */
 const FENCES_MAX = 1_024;
 
-/** memberlist does not limit the length of names. Longer names are rejected here to save memory. */
-const MEMBER_MAX_CHARS = 1_024;
+const peerFencesSchema = z.object({ fences: z.array(peerFenceSchema) });
+const PEER_FENCE_KEYS = peerFenceSchema.keyof().options;
 
-/** What a fence reports about itself. */
-export interface AnsweredFence {
-  /** The name of the fence's ring, escaped. */
-  readonly cluster?: string | undefined;
-  /** The label's bytes in hex. */
-  readonly label: string;
-  /** The cluster label that the fence proposes for its ring, in hex (`wantedLabelOf` in fence/state.ts). */
-  readonly wantedLabel?: string | null | undefined;
-  /**
-   * Whether the fence has ever seen all of its peers use the same cluster label as itself. Only a sidecar reports this.
-   */
-  readonly isLabelConfirmed?: boolean | undefined;
-  /**
-   * The ID of the gateway installation that runs the fence. It distinguishes rings with the same name in different
-   * Kubernetes clusters.
-   */
-  readonly installation?: string | undefined;
-  /** The UID of the app's pod. Only a gateway of 0.2.0 or later reports it. */
-  readonly podUid?: string | undefined;
-  /** The namespace and name of the app's pod. Only a gateway later than 0.2.0 reports them. */
-  readonly podNamespace?: string | undefined;
-  readonly podName?: string | undefined;
-  /** The member name of the fence's app, or null while the name is unknown. */
-  readonly member: string | null;
-  /**
-   * The address and port that the fence's app advertises. Omitted if DNS or the API server lists that same address for
-   * the app.
-   */
-  readonly advertises?: string | undefined;
-  /** The destination ports that the fence intercepts. Gateways, listen mode and earlier releases omit them. */
-  readonly ports?: readonly number[] | undefined;
-  readonly stage: Stage;
-  /** Whether the fence does not know its stage yet. */
-  readonly starting: boolean;
-  /** Whether the fence's app receives no gossip from any listed member of its ring (identity/isolated-app.ts). */
-  readonly isAppAlone?: boolean | undefined;
-  /** Whether the fence's app has never opened the gossip port (fence/unused-port.ts). */
-  readonly isUnused?: boolean | undefined;
-  /** Whether the app's outbound gossip bypasses the fence (transparent/app-listeners.ts). */
-  readonly isBypassed?: boolean | undefined;
-  /**
-   * Lists the members that the responding fence is cutting off, and why it rejects their traffic. If an entry has
-   * `isApp` set, it refers to the responding fence's own app. Otherwise it refers to the member at `address`.
-   */
+/** What a fence reports about itself, without the refusals whose reason this release does not know. */
+export interface AnsweredFence extends Omit<PeerFence, 'refusals'> {
   readonly refusals?: readonly { readonly address: string; readonly reason: RejectReason; readonly isApp: boolean }[];
 }
 
@@ -493,78 +448,36 @@ export function readAdminAnswer(body: string): AdminAnswer {
   } catch {
     return { outcome: 'unknown', problem: 'not_json' };
   }
-  const { fences } = fieldsOf(value);
-  if (!Array.isArray(fences) || fences.length === 0 || fences.length > FENCES_MAX) return NOT_A_FENCE;
+  const { fences = [] } = readResponse(peerFencesSchema, value) ?? {};
+  if (fences.length === 0 || fences.length > FENCES_MAX || !isComplete(fences)) return NOT_A_FENCE;
   const read = fences.map(readFence).filter((fence) => fence !== undefined);
   return read.length === fences.length ? { outcome: 'fences', fences: read } : NOT_A_FENCE;
 }
 
 const NOT_A_FENCE: AdminAnswer = { outcome: 'unknown', problem: 'not_a_fence' };
 
-function fieldsOf(value: unknown): Readonly<Record<string, unknown>> {
-  return typeof value === 'object' && value !== null ? (value as Record<string, unknown>) : {};
-}
-
-function readFence(value: unknown): AnsweredFence | undefined {
-  const {
-    cluster,
-    label,
-    wantedLabel,
-    isLabelConfirmed,
-    installation,
-    podUid,
-    podNamespace,
-    podName,
-    member,
-    advertises,
-    ports,
-    stage: named,
-    starting,
-    isAppAlone,
-    isUnused,
-    isBypassed,
-    refusals,
-  } = fieldsOf(value);
-  const stage = STAGES.find((known) => known === named);
-  if (!isHexLabel(label)) return undefined;
-  if (member !== null && (typeof member !== 'string' || member.length > MEMBER_MAX_CHARS)) return undefined;
-  if (stage === undefined || typeof starting !== 'boolean') return undefined;
-  const isNamed = typeof cluster === 'string' && cluster !== '' && cluster.length <= MEMBER_MAX_CHARS;
+/** Returns undefined if a field is invalid or the stage is unknown. The result is stored, so its size is limited. */
+function readFence(fence: PeerFence): AnsweredFence | undefined {
+  const evidence = evidenceOf(fence, PEER_FENCE_KEYS);
+  if (evidence === undefined || !STAGES.includes(evidence.stage)) return undefined;
+  const { cluster, podUid, podNamespace, podName, ports, refusals, ...others } = evidence;
   const pod = readPodRef({ uid: podUid, namespace: podNamespace, name: podName });
-  const proposes = wantedLabel === null || isHexLabel(wantedLabel);
   return {
-    ...(isNamed && { cluster }),
-    label,
-    ...(proposes && { wantedLabel }),
-    ...(isLabelConfirmed === true && { isLabelConfirmed }),
-    ...(typeof installation === 'string' && installation.length <= MEMBER_MAX_CHARS && { installation }),
+    ...others,
+    ...(cluster && { cluster }),
     ...(pod && { podUid: pod.uid }),
     ...(pod?.name !== undefined && { podNamespace: pod.namespace, podName: pod.name }),
-    member,
-    ...(typeof advertises === 'string' && advertises.length <= MEMBER_MAX_CHARS && { advertises }),
-    ...(isPortList(ports) && { ports }),
-    stage,
-    starting,
-    ...(isAppAlone === true && { isAppAlone }),
-    ...(isUnused === true && { isUnused }),
-    ...(isBypassed === true && { isBypassed }),
-    ...(Array.isArray(refusals) && { refusals: refusals.slice(0, REFUSALS_MAX).flatMap(readRefusal) }),
+    ...(ports && ports.length <= PEER_PORTS_MAX + 1 && { ports }),
+    ...(refusals && { refusals: knownRefusals(refusals) }),
   };
 }
 
-function readRefusal(value: unknown): NonNullable<AnsweredFence['refusals']> {
-  const { address, reason: named, isApp } = fieldsOf(value);
-  const reason = REJECT_REASONS.find((known) => known === named);
-  const bytes = typeof address === 'string' ? parseAddress(address) : undefined;
-  return reason && bytes ? [{ address: formatAddress(bytes), reason, isApp: isApp === true }] : [];
-}
-
-function isPortList(value: unknown): value is number[] {
-  return Array.isArray(value) && value.length <= PEER_PORTS_MAX + 1 && value.every(Number.isInteger);
-}
-
-function isHexLabel(value: unknown): value is string {
-  return typeof value === 'string' && /^(?:[0-9a-f]{2}){1,255}$/.test(value);
+function knownRefusals(refusals: NonNullable<PeerFence['refusals']>): NonNullable<AnsweredFence['refusals']> {
+  return refusals.slice(0, REFUSALS_MAX).flatMap(({ address, reason: code, isApp }) => {
+    const reason = REJECT_REASONS.find((known) => known === code);
+    const bytes = parseAddress(address);
+    return reason && bytes ? { address: formatAddress(bytes), reason, isApp } : [];
+  });
 }
 
 /**
@@ -680,13 +593,13 @@ export function createAdminClient({
         const asked = request({
           host: address,
           port,
-          path: ADOPTION_PATH,
+          path: BRIEF_ADOPTION_PATH,
           headers: { accept: 'application/json', connection: 'close' },
           maxHeaderSize: HEADERS_MAX_BYTES,
           createConnection: () => socket,
         });
         asked.on('error', fail);
-        asked.on('response', (response) => readResponse(response, settle, unknown));
+        asked.on('response', (response) => receiveAnswer(response, settle, unknown));
         // The server may respond with a protocol upgrade (101), which hands the raw connection to us. Treat that as an
         // error.
         asked.on('upgrade', () => unknown('http_error'));
@@ -695,7 +608,7 @@ export function createAdminClient({
     });
 }
 
-function readResponse(
+function receiveAnswer(
   response: IncomingMessage,
   settle: (answer: AdminAnswer) => void,
   unknown: (problem: FenceProblem) => void,

@@ -2,6 +2,13 @@
 
 import type { Stage } from '../../core/policy/stage.ts';
 import type { Readiness } from '../adoption/readiness/readiness.ts';
+import type {
+  LabelHandover,
+  ReportedFinding,
+  ReportedSignal,
+  ReportedVerdict,
+  WordedAnswer,
+} from '../api/summaries.ts';
 import type { PeerText } from './peer-text.ts';
 
 export interface GatewayState {
@@ -103,10 +110,7 @@ export interface UnfencedPort {
 }
 
 export interface ApiServerState {
-  /**
-   * Whether the gateway knows all pods, either from the API server or from the pod file (the cache that the previous
-   * gateway left on disk).
-   */
+  /** Whether the gateway knows all pods, either from the API server or from the pod file. */
   readonly isKnown: boolean;
   /** When the watches were last known to be up to date, by the wall clock; 0 if they never were. */
   readonly lastAnswerMs: number;
@@ -151,7 +155,7 @@ export interface ClusterRing {
   readonly stage: Stage | undefined;
   /** The target stage, and where that target was set. */
   readonly goal?: string | undefined;
-  readonly verdict: WordedAnswer & { readonly code?: string | undefined };
+  readonly verdict: ReportedVerdict;
   /**
    * The ring's findings, most severe first. A finding at level `note` is included only if it can determine the ring's
    * overall verdict. The field is missing if the leader runs an earlier release of Ringfence.
@@ -174,25 +178,6 @@ export interface ClusterRing {
   readonly labelHandover?: LabelHandover | undefined;
 }
 
-/** The same shape as the overview's `ShownHandover`. */
-export interface LabelHandover {
-  readonly state: string;
-  readonly summary: string;
-  readonly reasons: string[];
-  readonly done: number;
-  readonly total: number;
-  readonly change?: LabelChange | undefined;
-}
-
-export interface LabelChange {
-  readonly label: string;
-  readonly text: string;
-  readonly helmFlag?: string | undefined;
-}
-
-/** The same shape as the overview's `Answer`. */
-type WordedAnswer = Readonly<Record<'kind' | 'head' | 'text' | 'short', string>>;
-
 interface ClusterStep {
   readonly stage: Stage;
   readonly readiness: Readiness;
@@ -203,30 +188,4 @@ interface ClusterStep {
    */
   readonly objections?: readonly { readonly key: string; readonly cuts: boolean }[] | undefined;
   readonly againstTotal: number;
-}
-
-/** A finding (report/findings/table.ts) in the form that gateways exchange. */
-export interface ReportedFinding {
-  readonly code: string;
-  readonly level: 'problem' | 'warning' | 'note';
-  /** Whole sentences, escaped. */
-  readonly text: string;
-  /**
-   * Identifies the finding among others with the same code. Set if `text` cannot do that, because it contains numbers
-   * that change.
-   */
-  readonly subject?: string | undefined;
-}
-
-/**
- * A signal (report/findings/signals) in the form that gateways exchange. A later Ringfence release may add names and
- * states. The overview's `ShownSignal` describes the fields.
- */
-export interface ReportedSignal {
-  readonly name: string;
-  readonly state: string;
-  readonly text?: string | undefined;
-  readonly peers?: string[] | undefined;
-  readonly since?: string | undefined;
-  readonly findings?: string[] | undefined;
 }

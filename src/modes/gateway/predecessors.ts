@@ -4,9 +4,15 @@
  */
 
 import { get, type IncomingMessage } from 'node:http';
+import * as z from 'zod';
 import { type Clock, timeoutSignal } from '../../base/process/clock.ts';
+import { string } from '../../control/api/fields.ts';
+import { BRIEF_ADOPTION_PATH } from '../../control/api/peer-fence.ts';
+import { isIntact, readResponse } from '../../control/api/read.ts';
+import type { FenceStatus, GatewayStatus } from '../../control/api/status.ts';
+import { apiServerSchema } from '../../control/api/summaries.ts';
 import type { KubernetesApi } from '../../inputs/kubernetes/api.ts';
-import { fieldsOf, type Pod } from '../../inputs/kubernetes/pod.ts';
+import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { readBody } from '../../report/admin/server.ts';
 import type { NetworkNamespaces } from './node/network-namespaces.ts';
 import type { NodeAddresses } from './node/node-addresses.ts';
@@ -16,6 +22,15 @@ import { type Installation, listGatewaysOn } from './other-gateways.ts';
 const QUERY_TIMEOUT_MS = 2_500;
 /** The maximum size of a gateway's response. Each fence takes up a few KiB of the status. */
 const RESPONSE_MAX_BYTES = 4 * 1024 * 1024;
+
+/** The part of the status that is read here. The brief adoption response has the same `fences`. */
+const responseSchema = z.object({
+  fences: z.array(z.object({ name: string })),
+  gateway: z.object({ apiServer: apiServerSchema }).optional(),
+}) satisfies z.ZodType<{
+  readonly fences: readonly Pick<FenceStatus, 'name'>[];
+  readonly gateway?: Pick<GatewayStatus, 'apiServer'> | undefined;
+}>;
 
 export interface Predecessor {
   /** The gateway's name, phrased as the subject of a sentence. */
@@ -83,19 +98,19 @@ async function queryGateway(
   if (host === undefined) return [];
   const name = `the gateway ${pod.name}`;
   // Both list the fences. The status takes longer, but includes the state of the API server.
-  const path = isClusterCurrent ? '/api/v1/adoption?brief=true' : '/api/v1/status';
+  const path = isClusterCurrent ? BRIEF_ADOPTION_PATH : '/api/v1/status';
   const request = get({ host, port, path, signal, agent: false });
   try {
     const response = await new Promise<IncomingMessage>((resolve, reject) =>
       request.on('response', resolve).on('error', reject),
     );
-    const { fences, gateway } = fieldsOf(JSON.parse((await readBody(response, RESPONSE_MAX_BYTES)) ?? ''));
-    if (Array.isArray(fences)) {
+    const status = readResponse(responseSchema, JSON.parse((await readBody(response, RESPONSE_MAX_BYTES)) ?? ''));
+    if (status !== undefined && isIntact(status)) {
       // A fence is named after its pod, with a `:port` suffix if the pod has several fences.
-      const fencedPods = new Set(fences.map((fence) => String(fieldsOf(fence)['name']).replace(/:\d+$/, '')));
+      const fencedPods = new Set(status.fences.map((fence) => fence.name.replace(/:\d+$/, '')));
       if (isClusterCurrent) return [{ name, fencedPods }];
-      const { lastAnswer, problem } = fieldsOf(fieldsOf(gateway)['apiServer']);
-      return [{ name, fencedPods, hasApiServer: typeof lastAnswer === 'string' && problem === null }];
+      const { lastAnswer = null, problem } = status.gateway?.apiServer ?? {};
+      return [{ name, fencedPods, hasApiServer: lastAnswer !== null && problem === null }];
     }
   } catch (error) {
     // A refused connection may come from a firewall rather than from a stopped gateway. So the gateway counts as down

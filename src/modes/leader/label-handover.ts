@@ -1,6 +1,6 @@
 /** Collects the facts of all nodes for a GossipRing's `status.labelHandover`. Pure. */
 
-import type { LabelHandover } from '../../control/telemetry/gateway-state.ts';
+import type { LabelHandover } from '../../control/api/summaries.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import { decideHandover, type HandoverFacts } from '../../report/handover/decide.ts';
 import { qualifiedName } from '../gateway/survey.ts';

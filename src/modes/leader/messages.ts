@@ -5,17 +5,10 @@
 
 import { createHmac, timingSafeEqual } from 'node:crypto';
 import * as z from 'zod';
+import { memberFactsSchema } from '../../control/api/handover-facts.ts';
+import { answerSchema, findingSchema, signalSchema, verdictSchema } from '../../control/api/summaries.ts';
 import { STAGES } from '../../core/policy/stage.ts';
-import { memberFactsSchema } from '../../report/handover/facts.ts';
-import {
-  answerSchema,
-  findingSchema,
-  fleetStepSchema,
-  manualStepSchema,
-  objectionsSchema,
-  signalSchema,
-  verdictSchema,
-} from './status.ts';
+import { fleetStepSchema, manualStepSchema, objectionsSchema } from './status.ts';
 
 /**
  * The maximum number of entries in each list of a report:

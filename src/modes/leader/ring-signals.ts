@@ -1,6 +1,6 @@
 /** Combines the signals of a ring's nodes for its GossipRing, and decides when they affect `Ready`. Pure. */
 
-import type { ReportedFinding, ReportedSignal } from '../../control/telemetry/gateway-state.ts';
+import type { ReportedFinding, ReportedSignal } from '../../control/api/summaries.ts';
 import { withFindings } from '../../report/findings/signals/explain.ts';
 import { combineSignals, isInDoubt, SIGNAL_NAMES, type SignalName } from '../../report/findings/signals/signal.ts';
 import { isoSeconds, nameList } from '../../report/findings/words.ts';

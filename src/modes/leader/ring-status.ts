@@ -6,7 +6,7 @@ import { longestWait } from '../../control/adoption/readiness/readiness.ts';
 import { spanText } from '../../control/adoption/readiness/texts.ts';
 import type { Settling } from '../../control/adoption/settling.ts';
 import { stageAbove, wouldSeparateReleases } from '../../control/adoption/stage-guard.ts';
-import type { ReportedSignal } from '../../control/telemetry/gateway-state.ts';
+import type { ReportedSignal } from '../../control/api/summaries.ts';
 import { highestOf, isBelow, STAGE_INDEX, type Stage } from '../../core/policy/stage.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import { keyOf, rowOf, withFenceNames } from '../../report/findings/finding.ts';

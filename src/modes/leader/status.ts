@@ -2,6 +2,13 @@
 import { createHash } from 'node:crypto';
 import * as z from 'zod';
 import { STEP_KINDS } from '../../control/adoption/manual-step.ts';
+import {
+  answerSchema,
+  findingSchema,
+  labelHandoverSchema,
+  signalSchema,
+  verdictSchema,
+} from '../../control/api/summaries.ts';
 import { STAGES } from '../../core/policy/stage.ts';
 
 const stage = z.enum(STAGES);
@@ -16,30 +23,6 @@ const condition = z.object({
   lastTransitionTime: z.string(),
 });
 export type Condition = z.output<typeof condition>;
-
-/**
- * One summary in the web UI's overview, such as the verdict. `kind` accepts any string, because a later Ringfence
- * release may add kinds.
- */
-export const answerSchema = z.object({ kind: z.string(), head: z.string(), text: z.string(), short: z.string() });
-
-export const verdictSchema = answerSchema.extend({ code: z.string().optional() });
-
-export const findingSchema = z.object({
-  code: z.string(),
-  level: z.enum(['problem', 'warning', 'note']),
-  text: z.string(),
-  subject: z.string().optional(),
-});
-
-export const signalSchema = z.object({
-  name: z.string(),
-  state: z.string(),
-  text: z.string().optional(),
-  peers: z.array(z.string()).optional(),
-  since: z.string().optional(),
-  findings: z.array(z.string()).optional(),
-});
 
 export const objectionsSchema = z
   .array(z.object({ key: z.string(), cuts: z.boolean() }))
@@ -61,22 +44,6 @@ export const manualStepSchema = z.object({
     'The sequence number of this --fleet command. Later commands have higher numbers. It is 0 if the ring has had no command with a sequence number.',
   ),
   atMs: count.describe('When the command was run, in milliseconds since the epoch.'),
-});
-
-const labelHandoverSchema = z.object({
-  state: z
-    .string()
-    .describe(
-      '`available`: you can set the label. `in_progress`: some members have it. `removable`: the ring no longer needs its fences. `idle_pods`: only idle pods are unchecked. `needed`: keep the fences. `unsupported`: the app cannot set a label.',
-    ),
-  summary: z.string(),
-  reasons: z.array(z.string()).describe('What still needs the fences.'),
-  done: count.describe('The number of members that set and verify the cluster label.'),
-  total: count.describe('The number of members, excluding idle pods.'),
-  change: z
-    .object({ label: z.string(), text: z.string(), helmFlag: z.string().optional() })
-    .optional()
-    .describe("How to set the label in the apps. helmFlag is an argument for helm upgrade of the app's chart."),
 });
 
 export const statusSchema = z.object({

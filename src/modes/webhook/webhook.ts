@@ -109,7 +109,8 @@ async function review(
   const request = readReview(body);
   if (typeof request === 'string') throw new HttpError(400, request);
   const { uid, pod, isDryRun } = request;
-  return json(200, reviewResponse(uid, pod === undefined ? { outcome: 'ignored' } : await decidePod(pod, isDryRun)));
+  const decision: Decision = pod === undefined ? { outcome: 'ignored' } : await decidePod(pod, isDryRun);
+  return json<object>(200, reviewResponse(uid, decision));
 }
 
 async function decideSidecar(

@@ -10,6 +10,16 @@ import { unusedFenceOf } from '../../control/adoption/readiness/idle.ts';
 import { marksOf } from '../../control/adoption/readiness/marks.ts';
 import type { Belonging } from '../../control/adoption/readiness/ownership.ts';
 import type { Step } from '../../control/adoption/readiness/readiness.ts';
+import type {
+  Adoption,
+  AdoptionFence,
+  AdoptionMember,
+  AdoptionProbeLeg,
+  AdoptionStep,
+  BriefAdoption,
+  BriefFence,
+} from '../../control/api/adoption.ts';
+import type { LabelFallback, SourceStatus } from '../../control/api/peer-parts.ts';
 import type { FenceState } from '../../control/fence/state.ts';
 import {
   labelledSenders,
@@ -42,19 +52,14 @@ export function adoptionOf(
   { version, gateway, rings }: Pick<ProcessState, 'version' | 'gateway' | 'rings'>,
   fences: readonly FenceState[],
   brief: boolean,
-): unknown {
-  const node = gateway === undefined ? {} : { node: gateway.node, ...(!brief && { gateways: showGateways(rings) }) };
-  const lastOrderOf = ({ config }: FenceState) =>
-    rings
-      .list()
-      .find(({ name }) => name === config.cluster)
-      ?.lastOrder();
+): BriefAdoption | Adoption {
+  const node = gateway === undefined ? {} : { node: gateway.node };
+  if (brief) return { version, ...node, fences: fences.map(briefOf) };
   return {
     version,
     ...node,
-    fences: fences.map((fence) =>
-      brief ? briefOf(fence) : { ...briefOf(fence), ...fullOf(fence, gateway), lastOrder: lastOrderOf(fence) },
-    ),
+    ...(gateway !== undefined && { gateways: showGateways(rings) }),
+    fences: fences.map((fence) => fullOf(fence, { gateway, rings })),
   };
 }
 
@@ -62,7 +67,7 @@ export function adoptionOf(
  * Lists the gateways that share a ring with this gateway, according to the leader's last report. Commands that run with
  * `--fleet` use the list to find those gateways without the API server.
  */
-function showGateways(rings: ProcessState['rings']) {
+function showGateways(rings: ProcessState['rings']): Adoption['gateways'] {
   const rows = rings.list().flatMap((ring) => ring.gateways().map((gateway) => ({ ...gateway, ring: ring.id })));
   return groups(rows, ({ address }) => address).map((ours) => ({
     node: escapeText(ours[0].node),
@@ -71,11 +76,7 @@ function showGateways(rings: ProcessState['rings']) {
   }));
 }
 
-/**
- * Returns the fields that a fence reports to other fences. The `member` field is the app's member name. It is not
- * escaped, because the other fences compare it with the name in gossip.
- */
-function briefOf(fence: FenceState) {
+function briefOf(fence: FenceState): BriefFence {
   const { config, adoption, inspection } = fence;
   const { machine } = adoption;
   const { clock } = fence.env;
@@ -111,7 +112,7 @@ function briefOf(fence: FenceState) {
   };
 }
 
-function fullOf(fence: FenceState, gateway: ProcessState['gateway']) {
+function fullOf(fence: FenceState, { gateway, rings }: Pick<ProcessState, 'gateway' | 'rings'>): AdoptionFence {
   const { evidence } = fence.adoption;
   const { clock } = fence.env;
   const situation = evidence.situation();
@@ -124,7 +125,9 @@ function fullOf(fence: FenceState, gateway: ProcessState['gateway']) {
     ...missing.map((row) => [row.address, 'missing'] as const),
   ]);
   const labelledPeers = labelledPeersOf(fence).filter((peer) => rows.every(({ address }) => address !== peer));
+  const ring = rings.list().find(({ name }) => name === fence.config.cluster);
   return {
+    ...briefOf(fence),
     ...(labelledPeers.length > 0 && { labelledPeers }),
     at: time(clock, fence.context.now()),
     next: nextStage(fence) ?? null,
@@ -140,6 +143,7 @@ function fullOf(fence: FenceState, gateway: ProcessState['gateway']) {
     fallbacks: showFallbacks(fence, ADOPTION_ROWS_MAX),
     removable: evidence.removable(),
     dns: showDns(fence),
+    lastOrder: ring?.lastOrder(),
   };
 }
 
@@ -164,12 +168,12 @@ function possibleSteps({ config, adoption }: FenceState): readonly Stage[] {
   return STAGES.filter((to) => to !== present && STAGE_INDEX[to] <= top && STAGE_INDEX[to] >= bottom);
 }
 
-function showStep({ to, readiness, againstTotal, against, notes }: Step) {
+function showStep({ to, readiness, againstTotal, against, notes }: Step): AdoptionStep {
   return { to, readiness, againstTotal, against: against.map(showAgainst), notes };
 }
 
 /** Lists up to `limit` peers that used to send the cluster label, but have gone back to sending unlabelled frames. */
-export function showFallbacks({ adoption, env: { clock } }: FenceState, limit: number) {
+export function showFallbacks({ adoption, env: { clock } }: FenceState, limit: number): LabelFallback[] {
   return adoption.evidence
     .labelRegressions()
     .slice(0, limit)
@@ -181,7 +185,7 @@ export function showFallbacks({ adoption, env: { clock } }: FenceState, limit: n
 }
 
 /** Lists each source of the fence's allowlist, with its last result. */
-export function showDns({ adoption, env: { clock } }: FenceState) {
+export function showDns({ adoption, env: { clock } }: FenceState): SourceStatus[] {
   return adoption.admission.sources().map(({ lastSuccessMs, problem, addresses, ...source }) => ({
     name: escapeText(sourceText(source)),
     lastSuccess: timeOrNull(clock, lastSuccessMs),
@@ -201,7 +205,7 @@ function aliveFirst(a: Evidence, b: Evidence): number {
  * Formats one member's row. `belonging` says whether the member is ours, and is undefined if gossip has no member at
  * the address.
  */
-function showMember(row: Evidence, belonging: Belonging | undefined, clock: Clock) {
+function showMember(row: Evidence, belonging: Belonging | undefined, clock: Clock): AdoptionMember {
   const { probe, fence, unlabelled } = row;
   const { name, address, port, state, listed, admitted, ambiguous, foreignLabel, ownMs } = row;
   return {
@@ -232,7 +236,7 @@ function showMember(row: Evidence, belonging: Belonging | undefined, clock: Cloc
   };
 }
 
-function showLeg(leg: ProbeLeg | undefined, clock: Clock) {
+function showLeg(leg: ProbeLeg | undefined, clock: Clock): AdoptionProbeLeg {
   if (leg === undefined) return null;
   const { askedMs, answeredMs, answer, silentSinceMs } = leg;
   return {
@@ -242,6 +246,3 @@ function showLeg(leg: ProbeLeg | undefined, clock: Clock) {
     silentSince: timeOrNull(clock, silentSinceMs),
   };
 }
-
-/** One fence's entry in the response of `/api/v1/adoption`, if the request does not set `brief`. */
-export type AdoptionFence = ReturnType<typeof briefOf> & ReturnType<typeof fullOf>;

@@ -3,6 +3,7 @@
  * that token, or by coming from a loopback address.
  */
 import { createHash, createHmac, timingSafeEqual } from 'node:crypto';
+import type { ErrorResponse } from '../../control/api/error.ts';
 import { isLoopback } from '../../proxy/addresses.ts';
 import { type AdminRequest, type AdminResponse, failure, json } from './http.ts';
 
@@ -58,7 +59,7 @@ export function denyWrite(request: AdminRequest, writeToken: WriteToken): AdminR
   const authorization = headers.authorization;
   if (authorization !== undefined) {
     if (!hasToken(writeToken)) return failure(403, NO_TOKEN_CONFIGURED);
-    if (tokenUsedBy(request, writeToken) === undefined) return json(403, WRONG_TOKEN);
+    if (tokenUsedBy(request, writeToken) === undefined) return json<ErrorResponse>(403, WRONG_TOKEN);
     const fault = ageFault(authorization, request.wallMs);
     return fault === undefined ? undefined : failure(403, fault);
   }

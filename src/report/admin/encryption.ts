@@ -1,4 +1,6 @@
 /** The encryption section of the status. It never contains a key. */
+
+import type { EncryptionStatus } from '../../control/api/status.ts';
 import type { FenceState } from '../../control/fence/state.ts';
 import { apartText } from '../../core/gossip/seals.ts';
 
@@ -11,7 +13,7 @@ const ROWS_MAX = 20;
  * Returns the number of keys. For each peer that encrypts its gossip, also returns whether the peer and the app can
  * decrypt each other's frames.
  */
-export function encryptionStatus({ config, context, inspection }: FenceState) {
+export function encryptionStatus({ config, context, inspection }: FenceState): EncryptionStatus {
   const { reseal } = config.encryption;
   const keys = inspection.keys.count();
   const peers = { together: 0, apart: 0, unknown: 0 };

@@ -4,6 +4,8 @@
  */
 
 import { type Objection, objectionText } from '../../control/adoption/readiness/readiness.ts';
+import type { PodRow } from '../../control/api/overview.ts';
+import type { GatewayRingStatus, GatewayStatus, RingStepStatus } from '../../control/api/status.ts';
 import type { FenceState } from '../../control/fence/state.ts';
 import type { RingReport } from '../../control/ring/report.ts';
 import type { GatewayState, LocalPodState } from '../../control/telemetry/gateway-state.ts';
@@ -23,9 +25,9 @@ import type { ProcessState } from './state.ts';
  */
 const ROWS_MAX = 5;
 /** The maximum age of a listed rejection. */
-const LATELY_MS = 600_000;
+const REJECTION_AGE_MAX_MS = 600_000;
 
-export async function gatewayStatus(gateway: GatewayState, state: ProcessState) {
+export async function gatewayStatus(gateway: GatewayState, state: ProcessState): Promise<GatewayStatus> {
   const reports = new Map((await state.rings.reports()).map((report) => [report.id, report]));
   const pods = gateway.pods();
   const { isKnown, lastAnswerMs, problem } = gateway.apiServer();
@@ -44,7 +46,7 @@ export async function gatewayStatus(gateway: GatewayState, state: ProcessState) 
   };
 }
 
-export function podsStatus(pods: readonly LocalPodState[], process: ProcessState) {
+export function podsStatus(pods: readonly LocalPodState[], process: ProcessState): PodRow[] {
   return pods.map(({ name, state, rings, why, faults }) => {
     const fences = fencesOf(name, process.fences);
     const problems = fences.flatMap((fence) => problemsOf(fence, process).map(({ text }) => text));
@@ -70,7 +72,7 @@ function ringStatus(
   report: RingReport | undefined,
   pods: readonly LocalPodState[],
   gateway: GatewayState,
-) {
+): GatewayRingStatus {
   const { fences = [], alarms = [], warnings = [], marks } = report ?? {};
   const next = report && stepOverCluster(report, gateway);
   const ours = pods.filter(({ rings }) => rings.includes(cluster));
@@ -95,7 +97,7 @@ function ringStatus(
 function nextStatus(
   { to, readiness, fences, safe, againstTotal, against, auto, waitsFor, marksNote, elsewhere }: StepOverCluster,
   { peerText }: GatewayState,
-) {
+): RingStepStatus {
   return {
     to,
     readiness,
@@ -129,10 +131,13 @@ export function sayObjection(row: Objection, peerText: PeerText): string {
  * Returns the peers that a ring's fences rejected in the last 10 minutes. Also returns the peers that the fences would
  * reject at the next stage. A peer appears once for each reason for rejection.
  */
-function rejectedPeers({ fences, clock, nowMs }: RingReport, { peerText }: GatewayState) {
+function rejectedPeers(
+  { fences, clock, nowMs }: RingReport,
+  { peerText }: GatewayState,
+): GatewayRingStatus['rejected'] {
   const peers = new Map<string, RejectionRow[]>();
   for (const row of fences.flatMap(({ rejections }) => rejections)) {
-    if (nowMs - row.lastMs > LATELY_MS) continue;
+    if (nowMs - row.lastMs > REJECTION_AGE_MAX_MS) continue;
     const key = `${row.peer.address} ${row.reason} ${row.wouldRejectAt ?? ''}`;
     peers.set(key, [...(peers.get(key) ?? []), row]);
   }

@@ -4,6 +4,7 @@
  */
 import type { Writable } from 'node:stream';
 import { type Clock, wallTime } from '../../base/process/clock.ts';
+import type { ErrorResponse } from '../../control/api/error.ts';
 
 /** The address of the admin API that commands use without `--admin`. */
 export const DEFAULT_ADMIN = 'http://127.0.0.1:9746';
@@ -49,7 +50,12 @@ export interface AdminResponse {
   readonly stream?: (out: Writable) => void;
 }
 
-export function json(status: number, value: unknown, headers: Readonly<Record<string, string>> = {}): AdminResponse {
+/** `Body` is the response's type from the contract (control/api). It is never inferred, so callers must name it. */
+export function json<Body = never>(
+  status: number,
+  value: NoInfer<Body>,
+  headers: Readonly<Record<string, string>> = {},
+): AdminResponse {
   return {
     status,
     contentType: JSON_TYPE,
@@ -64,7 +70,7 @@ export function text(status: number, body: string): AdminResponse {
 
 /** Builds an error response in the format that all routes use. */
 export function failure(status: number, error: string, headers: Readonly<Record<string, string>> = {}): AdminResponse {
-  return json(status, { error }, headers);
+  return json<ErrorResponse>(status, { error }, headers);
 }
 
 /** Formats a `clock.now()` time as an ISO 8601 wall clock time. */

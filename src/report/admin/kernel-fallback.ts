@@ -1,10 +1,7 @@
-/**
- * The status sections about the kernel fallback (the nftables rules that handle gossip while a fence is down). They
- * show when the fences were down. They also show from which members DSCP marks arrive, which the fallback uses to
- * detect reassigned addresses. The JSON keys are part of the API.
- */
+/** The status sections about the kernel fallback: when the fences were down, and from whom DSCP marks arrive. */
 import type { Marks } from '../../control/adoption/readiness/marks.ts';
 import { whoText } from '../../control/adoption/readiness/texts.ts';
+import type { DowntimeStatus, MarksStatus } from '../../control/api/status.ts';
 import type { FenceState } from '../../control/fence/state.ts';
 import { downtimeOf } from '../../control/telemetry/downtime.ts';
 import { downtimeFinding, marksFinding } from '../findings/of-kernel-fallback.ts';
@@ -20,7 +17,7 @@ const MISSING_MAX = 20;
  * Returns the downtime in the last hour, or null if there was none. `note` is null once the downtime is no longer
  * reported as a finding.
  */
-export function downtimeStatus(fences: readonly FenceState[]) {
+export function downtimeStatus(fences: readonly FenceState[]): DowntimeStatus | null {
   const away = downtimeOf(fences);
   const clock = fences[0]?.env.clock;
   if (away === undefined || clock === undefined) return null;
@@ -41,7 +38,7 @@ export function downtimeStatus(fences: readonly FenceState[]) {
  * Returns the status section about the members' DSCP marks. Returns null if marks are not used, or if nothing is known
  * about them yet. `note` describes the effect of any missing marks, and is null if there is no effect.
  */
-export function marksStatus(marks: Marks | undefined, fences: number) {
+export function marksStatus(marks: Marks | undefined, fences: number): MarksStatus | null {
   if (marks === undefined) return null;
   const { arriving, missing, losses } = marks;
   const note = marksFinding(marks, fences)?.text ?? null;

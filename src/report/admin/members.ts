@@ -1,6 +1,18 @@
 /** Builds the response of `/api/v1/members`: the ring according to its gossip. Text from the network is escaped. */
 
 import type { Clock } from '../../base/process/clock.ts';
+import type {
+  GossipMember,
+  MembersResponse,
+  ShownAlarm,
+  ShownGossip,
+  ShownInstance,
+  ShownKvKey,
+  ShownMention,
+  ShownSighting,
+  ShownWarning,
+} from '../../control/api/members.ts';
+import type { Bounded } from '../../control/api/overview.ts';
 import { mergeAlarmsOf, mergeWarningsOf } from '../../control/fence/merge-findings.ts';
 import type { FenceState } from '../../control/fence/state.ts';
 import { type ClassifiedMember, classifiedMembers } from '../../control/ring/members.ts';
@@ -23,15 +35,15 @@ export const MEMBERS_LIMIT = { fallback: 1_000, max: 10_000 } as const;
  * Returns each fence's view of its ring, with at most `limit` rows per list. If a fence does not inspect gossip, its
  * entry has `ring: null`.
  */
-export function membersOf(fences: readonly FenceState[], limit: number): unknown {
+export function membersOf(fences: readonly FenceState[], limit: number): MembersResponse {
   return { fences: fences.map((fence) => ({ name: fence.config.name, ring: ringOf(fence, limit) })) };
 }
 
-function ringOf(fence: FenceState, limit: number): unknown {
+function ringOf(fence: FenceState, limit: number): ShownGossip | null {
   const { gossip } = fence.inspection;
   if (gossip === undefined) return null;
   const nowMs = fence.context.now();
-  const list = <Row>(rows: readonly Row[], show: (row: Row, clock: Clock) => unknown) => ({
+  const list = <Row, Shown>(rows: readonly Row[], show: (row: Row, clock: Clock) => Shown): Bounded<Shown> => ({
     total: rows.length,
     rows: rows.slice(0, limit).map((row) => show(row, fence.env.clock)),
   });
@@ -60,7 +72,7 @@ function liveFirst({ member: a }: ClassifiedMember, { member: b }: ClassifiedMem
   return a.name < b.name ? -1 : a.name > b.name ? 1 : 0;
 }
 
-function showMember({ member, directEvidence, belongs, evidence }: ClassifiedMember, clock: Clock): unknown {
+function showMember({ member, directEvidence, belongs, evidence }: ClassifiedMember, clock: Clock): GossipMember {
   const { protocol, delegate, meta, labelState, sealForm, fenced, outside, foreignLabel } = member;
   const nodeMeta = decodeNodeMeta(meta);
   return {
@@ -89,7 +101,7 @@ function showMember({ member, directEvidence, belongs, evidence }: ClassifiedMem
   };
 }
 
-function showForeign(sighting: ForeignSighting & { readonly own: boolean }, clock: Clock): unknown {
+function showForeign(sighting: ForeignSighting & { readonly own: boolean }, clock: Clock): ShownSighting {
   const { name, address, port, label, firstMs, lastMs, broughtBy, own } = sighting;
   return {
     name: escapeText(name),
@@ -99,15 +111,15 @@ function showForeign(sighting: ForeignSighting & { readonly own: boolean }, cloc
     own,
     firstSeen: time(clock, firstMs),
     lastSeen: time(clock, lastMs),
-    broughtBy: showBringer(broughtBy, clock),
+    broughtBy: showMention(broughtBy, clock),
   };
 }
 
-function showBringer(bringer: Mention, clock: Clock): unknown {
-  const { atMs, message, by, peer, direction, transport, kind, answer, rejected } = bringer;
+function showMention(mention: Mention, clock: Clock): ShownMention {
+  const { atMs, message, by, peer, direction, transport, kind, answer, rejected } = mention;
   return {
     at: time(clock, atMs),
-    text: mentionText(bringer),
+    text: mentionText(mention),
     message,
     by,
     peer: formatEndpoint(peer),
@@ -119,7 +131,7 @@ function showBringer(bringer: Mention, clock: Clock): unknown {
   };
 }
 
-function showKey({ key, codec, bytes, deleted, firstSeenMs, lastSeenMs, unreadable }: KvKey, clock: Clock): unknown {
+function showKey({ key, codec, bytes, deleted, firstSeenMs, lastSeenMs, unreadable }: KvKey, clock: Clock): ShownKvKey {
   return {
     key: escapeText(key),
     codec: escapeText(codec),
@@ -131,7 +143,7 @@ function showKey({ key, codec, bytes, deleted, firstSeenMs, lastSeenMs, unreadab
   };
 }
 
-function showInstance(instance: KvInstance, clock: Clock): unknown {
+function showInstance(instance: KvInstance, clock: Clock): ShownInstance {
   const { key, id, address, zone, state, timestamp, tokens, firstSeenMs, lastSeenMs, outside } = instance;
   return {
     key: escapeText(key),
@@ -139,8 +151,6 @@ function showInstance(instance: KvInstance, clock: Clock): unknown {
     address: escapeText(address),
     zone: escapeText(zone),
     state,
-    // Unix seconds, as sent by the hash ring instance. The value is untrusted and may be any number, so it is not
-    // converted to a date.
     heartbeat: timestamp,
     tokens,
     outside: outside ?? null,
@@ -149,7 +159,7 @@ function showInstance(instance: KvInstance, clock: Clock): unknown {
   };
 }
 
-function showAlarm(alarm: MergeAlarm, clock: Clock): unknown {
+function showAlarm(alarm: MergeAlarm, clock: Clock): ShownAlarm {
   const { name, address, port, atMs, broughtBy, foreign, lastOwnMs } = alarm;
   return {
     text: alarmText(alarm),
@@ -159,12 +169,12 @@ function showAlarm(alarm: MergeAlarm, clock: Clock): unknown {
     since: time(clock, atMs),
     lastSeen: time(clock, lastOwnMs),
     label: escapeBytes(foreign.label),
-    broughtBy: showBringer(broughtBy, clock),
-    foreignSighting: showBringer(foreign.broughtBy, clock),
+    broughtBy: showMention(broughtBy, clock),
+    foreignSighting: showMention(foreign.broughtBy, clock),
   };
 }
 
-function showWarning(warning: MergeWarning, clock: Clock): unknown {
+function showWarning(warning: MergeWarning, clock: Clock): ShownWarning {
   const { kind, outside, name, address, key, leaving, sinceMs, broughtBy } = warning;
   return {
     text: warningText(warning),

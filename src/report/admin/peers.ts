@@ -4,6 +4,8 @@
  */
 
 import type { Clock } from '../../base/process/clock.ts';
+import type { UnlabelledFrames } from '../../control/api/peer-parts.ts';
+import type { PeersResponse, RejectionsResponse, SeenPeer } from '../../control/api/peers.ts';
 import { type FenceState, peerRecords } from '../../control/fence/state.ts';
 import { type PeerText, peerTextOf } from '../../control/telemetry/peer-text.ts';
 import type { PeerRecord } from '../../core/gossip/peers.ts';
@@ -16,7 +18,7 @@ import { time, timeOrNull } from './http.ts';
 const PEERS_MAX = 1_000;
 
 /** Returns the peers that `fences` remember, the most recently active first. */
-export function peersOf(fences: readonly FenceState[]): unknown {
+export function peersOf(fences: readonly FenceState[]): PeersResponse {
   return {
     fences: fences.map((fence) => {
       const nowMs = fence.context.now();
@@ -37,7 +39,7 @@ function latestMs({ lastOwnMs, lastNoneMs, lastForeignMs, lastSentMs, unlabelled
   return Math.max(lastOwnMs, lastNoneMs, lastForeignMs, lastSentMs, unlabelled?.lastMs ?? 0);
 }
 
-function showPeer(record: PeerRecord, sealed: SealedPeer | undefined, clock: Clock) {
+function showPeer(record: PeerRecord, sealed: SealedPeer | undefined, clock: Clock): SeenPeer {
   return {
     address: record.address,
     port: record.port === 0 ? null : record.port,
@@ -53,21 +55,20 @@ function showPeer(record: PeerRecord, sealed: SealedPeer | undefined, clock: Clo
   };
 }
 
-export function showUnlabelled(seen: PeerRecord['unlabelled'], clock: Clock) {
+export function showUnlabelled(seen: PeerRecord['unlabelled'], clock: Clock): UnlabelledFrames {
   return seen === undefined
     ? null
     : { count: seen.count, since: time(clock, seen.sinceMs), last: time(clock, seen.lastMs) };
 }
 
-/** Whether the app and this peer can decrypt each other's gossip. Null if no encrypted gossip was seen. */
-export function showSealed(peer: SealedPeer | undefined) {
+export function showSealed(peer: SealedPeer | undefined): SeenPeer['sealed'] {
   if (peer === undefined) return null;
   const { state, byApp, byPeer, frames } = peer;
   return { state, byApp, byPeer, frames: frames ?? null };
 }
 
 /** Returns the recent rejections of `fences`, newest first, with an explanation of each reason. */
-export function rejectionsOf(fences: readonly FenceState[], limit: number, peerText?: PeerText): unknown {
+export function rejectionsOf(fences: readonly FenceState[], limit: number, peerText?: PeerText): RejectionsResponse {
   const rows = fences.map(({ config, rejections, env: { clock } }) => ({
     name: config.name,
     leftOut: rejections.skippedCount(),

@@ -2,6 +2,8 @@
  * Handles `POST /api/v1/rejoin`, which makes one fence join the halves of a split ring (identity/rejoin.ts). Clients
  * need the same authorisation as for a stage change.
  */
+
+import type { RejoinResponse } from '../../control/api/rejoin.ts';
 import type { FenceState } from '../../control/fence/state.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import { denyWrite, type WriteToken } from './auth.ts';
@@ -26,11 +28,12 @@ export async function rejoinRing(
   if (doubt !== undefined)
     return failure(409, `nothing was joined, because several separate rings may share the name ${ring.id}: ${doubt}`);
   const [fence] = ring.fences.toSorted((a, b) => fitnessOf(b) - fitnessOf(a));
-  const members = (await fence?.adoption.rejoin()) ?? 'the ring has no fence here';
+  if (fence === undefined) return failure(409, 'nothing was joined: the ring has no fence here');
+  const members = await fence.adoption.rejoin();
   if (typeof members === 'string') return failure(409, `nothing was joined: ${members}`);
-  return json(200, {
+  return json<RejoinResponse>(200, {
     ring: ring.id,
-    fence: fence?.config.name,
+    fence: fence.config.name,
     members: members.map(({ name, address, outcome, why }) => ({
       name: name === undefined ? null : escapeText(name),
       address,

@@ -1,7 +1,11 @@
 /** The routes of the admin API. Each maps a request object to a response object, without using a socket. */
 
+import type { Adoption, BriefAdoption } from '../../control/api/adoption.ts';
+import type { BriefOverview } from '../../control/api/overview.ts';
+import type { PeersResponse } from '../../control/api/peers.ts';
+import type { RetireResponse } from '../../control/api/retire.ts';
+import type { Status } from '../../control/api/status.ts';
 import type { FenceState } from '../../control/fence/state.ts';
-import { peerFactsSchema } from '../handover/without-leader.ts';
 import { adoptionOf } from './adoption.ts';
 import { denyWrite, tokenUsedBy, type WriteToken } from './auth.ts';
 import { type AdminRequest, type AdminResponse, failure, JSON_TYPE, json, REPORT_PATH, text } from './http.ts';
@@ -48,7 +52,7 @@ const ROUTES: Readonly<Record<string, Route>> = {
   '/api/v1/status': {
     method: 'GET',
     what: 'the status of every fence',
-    answer: async (view) => json(200, await statusOf(view)),
+    answer: async (view) => json<Status>(200, await statusOf(view)),
   },
   '/api/v1/overview': { method: 'GET', what: 'every ring, with its verdict and advice', answer: fromFeed(overview) },
   '/api/v1/events': {
@@ -59,7 +63,7 @@ const ROUTES: Readonly<Record<string, Route>> = {
   '/api/v1/peers': {
     method: 'GET',
     what: 'recently seen peers (?fence=)',
-    answer: (view, request) => ofFences(view, request, (fences) => json(200, peersOf(fences))),
+    answer: (view, request) => ofFences(view, request, (fences) => json<PeersResponse>(200, peersOf(fences))),
   },
   '/api/v1/members': {
     method: 'GET',
@@ -144,7 +148,10 @@ async function retire(view: ProcessState, request: AdminRequest, writeToken: Wri
     return failure(403, 'retiring a gateway requires the write token, not a signed request');
   if (view.retire === undefined) return failure(404, 'this process is not a gateway');
   const failed = await view.retire();
-  return json(failed.length === 0 ? 200 : 500, { failed, ...(view.isScraped?.() && { isScraped: true }) });
+  return json<RetireResponse>(failed.length === 0 ? 200 : 500, {
+    failed,
+    ...(view.isScraped?.() && { isScraped: true }),
+  });
 }
 
 function endpoints(): string {
@@ -189,12 +196,12 @@ async function overview(feed: OverviewFeed, { query }: AdminRequest): Promise<Ad
   if (query.get('brief') !== 'true') return { status: 200, contentType: JSON_TYPE, body: `${body}\n` };
   // `status --fleet` queries every fence of a ring, and the member tables would be most of each response.
   const { rings } = JSON.parse(body) as Overview;
-  return json(200, {
+  return json<BriefOverview>(200, {
     rings: rings.map(({ id, verdict, signals, handoverFacts }) => ({
       id,
       verdict,
       signals,
-      handoverFacts: peerFactsSchema.safeParse(handoverFacts).data,
+      handoverFacts: handoverFacts && { members: handoverFacts.members, adoptsLabel: handoverFacts.adoptsLabel },
     })),
   });
 }
@@ -217,20 +224,22 @@ function events(feed: OverviewFeed, { remoteAddress }: AdminRequest): AdminRespo
 function adoption(view: ProcessState, request: AdminRequest): AdminResponse {
   const brief = request.query.get('brief') ?? 'false';
   if (brief !== 'true' && brief !== 'false') return failure(400, 'brief must be true or false');
-  return ofFences(view, request, (fences) => json(200, adoptionOf(view, fences, brief === 'true')));
+  return ofFences(view, request, (fences) =>
+    json<BriefAdoption | Adoption>(200, adoptionOf(view, fences, brief === 'true')),
+  );
 }
 
 /** Validates `?limit=`, and responds with at most that many rows. */
-function limited(
+function limited<Body>(
   view: ProcessState,
   request: AdminRequest,
   { fallback, max }: { readonly fallback: number; readonly max: number },
-  answer: (fences: readonly FenceState[], limit: number) => unknown,
+  answer: (fences: readonly FenceState[], limit: number) => Body,
 ): AdminResponse {
   const given = request.query.get('limit');
   const limit = given === null ? fallback : /^\d{1,5}$/.test(given) ? Number(given) : 0;
   if (limit < 1 || limit > max) return failure(400, `limit must be 1 to ${max}`);
-  return ofFences(view, request, (fences) => json(200, answer(fences, limit)));
+  return ofFences(view, request, (fences) => json<Body>(200, answer(fences, limit)));
 }
 
 /** Responds for all fences, or only for the one in `?fence=`. */

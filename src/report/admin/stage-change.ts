@@ -6,6 +6,14 @@
 import type { StepOrder } from '../../control/adoption/manual-step.ts';
 import type { Objection } from '../../control/adoption/readiness/readiness.ts';
 import type { StageAnswer, StageRequest } from '../../control/adoption/stage-guard.ts';
+import type {
+  FenceChange,
+  FenceResult,
+  RingChange,
+  StageObstacles,
+  StageRefusal,
+} from '../../control/api/stage-change.ts';
+import type { ShownObjection } from '../../control/api/steps.ts';
 import type { FenceState } from '../../control/fence/state.ts';
 import { STAGES, type Stage } from '../../core/policy/stage.ts';
 import { escapeText, hexOf } from '../../core/protocol/codec/text.ts';
@@ -24,27 +32,33 @@ export async function changeStage(
 ): Promise<AdminResponse> {
   const denied = denyWrite(request, writeToken);
   if (denied !== undefined) return denied;
-  const wanted = readWish(request);
+  const wanted = readRequest(request);
   if (typeof wanted === 'string') return failure(400, wanted);
   const { stage, force, check } = wanted;
   const asked = { stage, force, origin: 'api', by: request.remoteAddress, fleet: fleetOrderOf(request) } as const;
   const label = wanted.label ?? (view.gateway !== undefined && wanted.fence === undefined ? onlyRing(view) : undefined);
   if (typeof label === 'object') return failure(400, label.why);
-  if (label !== undefined) return json(200, { fences: await changeRing(view, label, asked, check) });
+  if (label !== undefined) return json<RingChange>(200, { fences: await changeRing(view, label, asked, check) });
   const fence = pickFence(view.fences, wanted.fence);
   if (typeof fence === 'string') return failure(wanted.fence === undefined ? 400 : 404, fence);
   const answer = await fence.adoption.machine.request(asked);
-  const { cuts, ...said } = showStep(answer);
+  const { cuts, ...details } = showObstacles(answer);
   if (!answer.ok)
-    return json(409, { error: answer.why, code: answer.code, final: answer.final, against: cuts, ...said });
+    return json<StageRefusal>(409, {
+      error: answer.why,
+      code: answer.code,
+      final: answer.final,
+      against: cuts,
+      ...details,
+    });
   const { from, to } = answer;
-  return json(200, {
+  return json<FenceChange>(200, {
     fence: fence.config.name,
     from,
     stage: to,
     changed: from !== to,
     cuts,
-    ...said,
+    ...details,
     restart: restartNote(fence, to),
   });
 }
@@ -77,7 +91,7 @@ function restartNote({ config, env }: FenceState, stage: Stage): string | undefi
 }
 
 /** Formats the obstacles to a stage change, as listed in a StageAnswer. */
-function showStep({ step }: StageAnswer) {
+function showObstacles({ step }: StageAnswer): StageObstacles {
   const { against = [], againstTotal = 0, notes = [] } = step ?? {};
   return {
     cuts: against.filter((row) => row.cuts).map(showAgainst),
@@ -108,7 +122,7 @@ async function changeRing(
   label: string,
   wanted: StageRequest,
   check: boolean,
-): Promise<readonly unknown[]> {
+): Promise<readonly FenceResult[]> {
   const all = rings.list();
   const ring =
     all.find(({ name }) => hexOf(name) === label) ??
@@ -121,20 +135,20 @@ async function changeRing(
   return answers.map(({ fence, answer }) => {
     const { config, inspection } = fence;
     const who = { fence: config.name, cluster: ring.id, member: inspection.gossip?.app() ?? null, from: answer.from };
-    const said = { ...showStep(answer), addresses: gateway?.addressesOf(config.name), lastOrder };
+    const details = { ...showObstacles(answer), addresses: gateway?.addressesOf(config.name), lastOrder };
     return answer.ok
-      ? { ...who, stage: answer.to, ...said, restart: restartNote(fence, answer.to) }
-      : { ...who, stage: answer.from, error: answer.why, code: answer.code, final: answer.final, ...said };
+      ? { ...who, stage: answer.to, ...details, restart: restartNote(fence, answer.to) }
+      : { ...who, stage: answer.from, error: answer.why, code: answer.code, final: answer.final, ...details };
   });
 }
 
 /** Formats one obstacle to a stage change, in the form that all API responses use. */
-export function showAgainst({ code, cuts, name, address, port, text }: Objection): unknown {
+export function showAgainst({ code, cuts, name, address, port, text }: Objection): ShownObjection {
   const who = { name: name === undefined ? null : escapeText(name), address: address ?? null, port: port ?? null };
   return { code, cuts, ...who, text };
 }
 
-interface Wish {
+interface RequestBody {
   readonly fence: string | undefined;
   readonly label: string | undefined;
   readonly stage: Stage;
@@ -147,7 +161,7 @@ interface Wish {
 }
 
 /** Parses the request's body. Returns an error message if it is invalid. */
-function readWish({ body }: AdminRequest): Wish | string {
+function readRequest({ body }: AdminRequest): RequestBody | string {
   let value: unknown;
   try {
     value = JSON.parse(body);

@@ -5,6 +5,7 @@
 
 import { marksOf } from '../../control/adoption/readiness/marks.ts';
 import { objectionText } from '../../control/adoption/readiness/readiness.ts';
+import type { AdoptionStatus, FenceStatus, GossipStatus, Status } from '../../control/api/status.ts';
 import { mergeAlarmsOf, mergeWarningsOf } from '../../control/fence/merge-findings.ts';
 import { type FenceState, foreignAddresses, nextStage, readyToAdvance } from '../../control/fence/state.ts';
 import { alarmText, warningText } from '../../core/gossip/merge/texts.ts';
@@ -33,15 +34,12 @@ const ROWS_MAX = 20;
  */
 const AGAINST_MAX = 5;
 
-export type FenceStatus = ReturnType<typeof fenceStatus>;
-export type Status = Awaited<ReturnType<typeof statusOf>>;
-
-export async function statusOf(state: ProcessState) {
+export async function statusOf(state: ProcessState): Promise<Status> {
   const gateway = state.gateway === undefined ? {} : { gateway: await gatewayStatus(state.gateway, state) };
   return { version: state.version, ...gateway, fences: state.fences.map((fence) => fenceStatus(fence, state)) };
 }
 
-function fenceStatus(fence: FenceState, state: ProcessState) {
+function fenceStatus(fence: FenceState, state: ProcessState): FenceStatus {
   const { config, context, path, rejections, inspection } = fence;
   const { labelModes } = fence;
   const { learned } = fence.app;
@@ -102,14 +100,14 @@ function fenceStatus(fence: FenceState, state: ProcessState) {
 }
 
 /** Counts the allowed and rejected frames by label state, for both directions together. */
-function frameTotals({ frames }: CounterReading) {
+function frameTotals({ frames }: CounterReading): FenceStatus['frames'] {
   const total = (state: LabelState, verdict: 'pass' | 'reject') =>
     frames
       .filter((row) => row.labelState === state && row.verdict === verdict)
       .reduce((sum, { value }) => sum + value, 0);
   return Object.fromEntries(
     LABEL_STATES.map((state) => [state, { pass: total(state, 'pass'), reject: total(state, 'reject') }]),
-  ) as Record<LabelState, { readonly pass: number; readonly reject: number }>;
+  ) as FenceStatus['frames'];
 }
 
 /** Sums the positive counts by key. */
@@ -123,7 +121,7 @@ function sumBy<Row extends { readonly value: number }, Key extends string>(
 }
 
 /** Returns the ring as the fence sees it in gossip. Null while inspection is off. */
-function ringStatus(fence: FenceState, nowMs: number) {
+function ringStatus(fence: FenceState, nowMs: number): GossipStatus | null {
   const { gossip } = fence.inspection;
   const { clock } = fence.env;
   if (gossip === undefined) return null;
@@ -140,12 +138,10 @@ function ringStatus(fence: FenceState, nowMs: number) {
     foreignSightings: gossip.foreignTuples(nowMs).length,
     kvKeys: keys.length,
     instances: instances.length,
-    // The newest first.
     mergeAlarms: findings(mergeAlarmsOf(fence, nowMs), (alarm) => ({
       since: time(clock, alarm.atMs),
       text: alarmText(alarm),
     })),
-    // The oldest first.
     mergeWarnings: findings(mergeWarningsOf(fence, nowMs), (warning) => ({
       since: time(clock, warning.sinceMs),
       text: warningText(warning),
@@ -166,14 +162,14 @@ function quarantinedMembers({ config, inspection: { gossip } }: FenceState, nowM
 }
 
 /** Returns null if the fence does not terminate TLS. */
-function tlsStatus({ tls }: FenceState) {
+function tlsStatus({ tls }: FenceState): FenceStatus['tls'] {
   const notAfterMs = tls.notAfterMs();
   return notAfterMs === undefined
     ? null
     : { notAfter: new Date(notAfterMs).toISOString(), problem: tls.problem() ?? null };
 }
 
-function adoptionStatus(fence: FenceState) {
+function adoptionStatus(fence: FenceState): AdoptionStatus {
   const { machine, evidence } = fence.adoption;
   const { clock } = fence.env;
   const to = nextStage(fence);
@@ -184,7 +180,6 @@ function adoptionStatus(fence: FenceState) {
     starting: machine.starting(),
     auto: machine.auto(),
     waitsFor: machine.waitsFor() ?? null,
-    // The step to the next stage. Null if the fence is at its highest possible stage.
     next:
       step === undefined
         ? null

@@ -3,7 +3,7 @@
  * come from another gateway that runs a later Ringfence release, so its code may have no row in this release's table.
  */
 import { groups } from '../../base/process/group-by.ts';
-import type { ReportedFinding } from '../../control/telemetry/gateway-state.ts';
+import type { ReportedFinding } from '../../control/api/summaries.ts';
 import { type FindingRow, type Headline, VERDICT_KINDS, type VerdictKind } from './row.ts';
 import { type FactsOf, FINDING_CODES, FINDINGS, type FindingCode } from './table.ts';
 import { nameList, sentences } from './words.ts';

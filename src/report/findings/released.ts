@@ -2,6 +2,8 @@
  * Compatibility with early builds of Ringfence 0.1.0. Their API responses have no finding codes, so this file parses
  * the findings' texts instead.
  */
+
+import type { SourceStatus } from '../../control/api/peer-parts.ts';
 import type { Level } from './row.ts';
 
 /**
@@ -22,6 +24,6 @@ export function withoutFigures(text: string): string {
 }
 
 /** Whether an entry of `dns` in the admin API represents a ring's pods. Early builds send no `kind`. */
-export function isPodsSource({ kind, name }: Readonly<Record<string, unknown>>): boolean {
-  return kind === undefined ? String(name).startsWith('pods of ') : kind === 'pods';
+export function isPodsSource({ kind, name }: Pick<SourceStatus, 'kind' | 'name'>): boolean {
+  return kind === undefined ? name.startsWith('pods of ') : kind === 'pods';
 }

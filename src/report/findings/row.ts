@@ -1,8 +1,8 @@
 /** The types for the table of findings (table.ts). Each row of that table defines one kind of finding. */
-import type { ReportedFinding } from '../../control/telemetry/gateway-state.ts';
+import type { ReportedFinding } from '../../control/api/summaries.ts';
 import type { SignalName } from './signals/signal.ts';
 
-/** The verdict kinds, worst first. `Verdict` in admin/overview/model.ts explains each. */
+/** The verdict kinds, worst first. `Verdict` in control/api/overview.ts explains each. */
 export const VERDICT_KINDS = ['cut_off', 'merged', 'split', 'unsure', 'no_merge_seen', 'own'] as const;
 export type VerdictKind = (typeof VERDICT_KINDS)[number];
 

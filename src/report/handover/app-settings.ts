@@ -1,6 +1,6 @@
 /** Where each app sets its cluster label. docs/operate/labels.md repeats the keys, for users of sidecars. Pure. */
 
-import type { LabelChange } from '../../control/telemetry/gateway-state.ts';
+import type { LabelChange } from '../../control/api/summaries.ts';
 import { shellWord } from '../../core/protocol/codec/text.ts';
 import { matchesSelector } from '../../inputs/kubernetes/selector.ts';
 import { sentences } from '../findings/words.ts';

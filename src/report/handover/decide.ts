@@ -4,11 +4,11 @@
  */
 
 import { groups } from '../../base/process/group-by.ts';
-import type { LabelChange, LabelHandover } from '../../control/telemetry/gateway-state.ts';
+import type { MemberFacts } from '../../control/api/handover-facts.ts';
+import type { LabelChange, LabelHandover } from '../../control/api/summaries.ts';
 import { escapeText, shellWord } from '../../core/protocol/codec/text.ts';
 import { nameList, sentences, some } from '../findings/words.ts';
 import { labelChangeOf } from './app-settings.ts';
-import type { MemberFacts } from './facts.ts';
 import { isPlainLabel, isUniqueLabel, newestLabelOf, uniqueLabelOf } from './target-label.ts';
 
 export interface HandoverFacts {

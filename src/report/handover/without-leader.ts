@@ -1,30 +1,17 @@
 /** The handover of a ring of sidecars or hosts, where no leader collects the facts of all fences. */
 
-import * as z from 'zod';
 import { isForeignMember } from '../../control/adoption/readiness/ownership.ts';
+import type { BriefHandoverFacts, ProcessFacts } from '../../control/api/overview.ts';
+import type { LabelHandover } from '../../control/api/summaries.ts';
 import { withIdlePods } from '../../control/fence/evidence.ts';
 import { type FenceState, wantedLabelOf } from '../../control/fence/state.ts';
-import type { LabelHandover } from '../../control/telemetry/gateway-state.ts';
 import { isAliveOrSuspect } from '../../core/gossip/members.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import { compareText } from '../findings/words.ts';
 import { decideHandover } from './decide.ts';
-import { memberFactsOf, memberFactsSchema } from './facts.ts';
+import { memberFactsOf } from './facts.ts';
 
-/** What one process knows about a ring. Its overview has these facts as `rings[].handoverFacts`. */
-export const processFactsSchema = z.object({
-  members: z.array(memberFactsSchema),
-  /** The members and listed pods that have no fence in this process. Alive members have an escaped name. */
-  others: z.array(z.object({ name: z.string().optional(), address: z.string() })),
-  /** Whether the fences adopt their apps' cluster label at `observe`. */
-  adoptsLabel: z.boolean(),
-});
-export type ProcessFacts = z.output<typeof processFactsSchema>;
-
-/** What a process tells `status --fleet` that runs elsewhere. It omits `others`, which grows with the ring. */
-export const peerFactsSchema = processFactsSchema.omit({ others: true });
-export type PeerFacts = z.output<typeof peerFactsSchema>;
-
+/** Returns what one process knows about a ring. */
 export function processFactsOf(fences: readonly FenceState[]): ProcessFacts {
   const localNames = new Set(fences.flatMap(({ inspection }) => inspection.gossip?.app() ?? []));
   const others = new Map<string, ProcessFacts['others'][number]>();
@@ -45,7 +32,7 @@ export function processFactsOf(fences: readonly FenceState[]): ProcessFacts {
 export function handoverWithoutLeader(
   ring: { readonly id: string; readonly verdict: { readonly kind: string } },
   local: ProcessFacts,
-  peers: ReadonlyMap<string, PeerFacts> = new Map(),
+  peers: ReadonlyMap<string, BriefHandoverFacts> = new Map(),
 ): LabelHandover {
   const all = [local, ...peers.values()];
   // An idle pod has no name in gossip, and the fences of all sidecars have the same name.

@@ -1,5 +1,7 @@
 /** The metric `ringfence_signal`. It has one series for each signal of each ring. */
-import type { GatewayState, ReportedSignal } from '../../control/telemetry/gateway-state.ts';
+
+import type { ReportedSignal } from '../../control/api/summaries.ts';
+import type { GatewayState } from '../../control/telemetry/gateway-state.ts';
 import { withLeaderSignals } from '../findings/signals/signal.ts';
 import { ringsLedBy, scrapeLabelsOf } from './finding-metric.ts';
 import { type Labels, type MetricHead, type MetricValue, one } from './metrics-page.ts';

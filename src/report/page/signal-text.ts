@@ -2,13 +2,13 @@
  * How signals are presented. The commands use this file too, and it is here because the web UI imports no code from
  * other modules.
  */
-import type { RingOverview, ShownSignal } from '../admin/overview/model.ts';
+import type { ReportedSignal, RingOverview } from '../admin/overview/model.ts';
 
 const PEERS_MAX = 3;
 const BRIEF_SIGNALS_MAX = 2;
 
 /** A state from a later Ringfence release also needs attention. */
-export function needsAttention({ state }: ShownSignal): boolean {
+export function needsAttention({ state }: ReportedSignal): boolean {
   return state !== 'good' && state !== 'not_measured';
 }
 
@@ -16,16 +16,16 @@ export function needsAttention({ state }: ShownSignal): boolean {
  * Whether the signal makes a command's exit code non-zero. Most signals are unknown for a while in every rollout, but
  * `harm` is unknown only while Ringfence keeps blocking an allowlisted address.
  */
-export function isFailing({ name, state }: ShownSignal): boolean {
+export function isFailing({ name, state }: ReportedSignal): boolean {
   return state === 'bad' || (name === 'harm' && state === 'unknown');
 }
 
-export function stateText({ state }: ShownSignal): string {
+export function stateText({ state }: ReportedSignal): string {
   return state.replaceAll('_', ' ');
 }
 
 /** Returns a few words for a table cell, such as "harm bad" or "all 6 good". */
-export function briefText(signals: readonly ShownSignal[] = []): string {
+export function briefText(signals: readonly ReportedSignal[] = []): string {
   const failing = signals.filter(needsAttention).map((signal) => `${signal.name} ${stateText(signal)}`);
   const more = failing.length - BRIEF_SIGNALS_MAX;
   if (more > 0) return `${failing.slice(0, BRIEF_SIGNALS_MAX).join(', ')}, ${more} more`;
@@ -42,7 +42,7 @@ export function textBesideSignals({ verdict, problems, findings = [] }: RingOver
 }
 
 /** Returns what a signal has seen and between whom, without the sentences that the screen already has in `shown`. */
-export function detailText({ text = '', peers = [] }: ShownSignal, shown: string): string {
+export function detailText({ text = '', peers = [] }: ReportedSignal, shown: string): string {
   const sentences = text.split(/(?<=\.) /).filter((sentence) => !shown.includes(sentence));
   const unnamed = peers.filter((peer) => !text.includes(peer) && !shown.includes(peer));
   if (unnamed.length > 0) {
@@ -54,7 +54,7 @@ export function detailText({ text = '', peers = [] }: ShownSignal, shown: string
 }
 
 /** Groups the signals that are not measured by their reason, as in "members, stability: Inspection is off." */
-export function unmeasuredTexts(signals: readonly ShownSignal[]): string[] {
+export function unmeasuredTexts(signals: readonly ReportedSignal[]): string[] {
   const namesByReason = new Map<string, string[]>();
   for (const { name, state, text = '' } of signals) {
     if (state === 'not_measured') namesByReason.set(text, [...(namesByReason.get(text) ?? []), name]);

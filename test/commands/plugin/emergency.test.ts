@@ -1,7 +1,7 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import t from 'tap';
 import { missedMemberOf } from '../../../src/commands/plugin/emergency/fleet-command.ts';
-import { failedNodes, type Outcome, stillMissed } from '../../../src/commands/plugin/emergency/outcome.ts';
+import { failedNodes, type GatewayOutcome, stillMissed } from '../../../src/commands/plugin/emergency/outcome.ts';
 import { LANE_MAX_MS, SWEEP_LANES, sweep } from '../../../src/commands/plugin/emergency/sweep.ts';
 import type { Pod } from '../../../src/inputs/kubernetes/pod.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
@@ -28,10 +28,10 @@ t.test('gateways that hang give up their lanes', async (t) => {
 });
 
 t.test('a node with two gateways', async (t) => {
-  const lowered: Outcome = { rings: [], fences: [{ fence: 'a', stage: 'observe' }] };
-  const refused: Outcome = { rings: [], fences: [{ fence: 'a', stage: 'enforce', error: 'busy' }] };
-  const empty: Outcome = { rings: [], fences: [] };
-  const silent: Outcome = { why: 'timed out' };
+  const lowered: GatewayOutcome = { rings: [], fences: [{ fence: 'a', stage: 'observe' }] };
+  const refused: GatewayOutcome = { rings: [], fences: [{ fence: 'a', stage: 'enforce', error: 'busy' }] };
+  const empty: GatewayOutcome = { rings: [], fences: [] };
+  const silent: GatewayOutcome = { why: 'timed out' };
   const [ready, starting, leaving] = [{ ready: true }, { ready: false }, { ready: true, leaving: true }];
   for (const [name, gateways, isChanged] of [
     [
@@ -93,6 +93,6 @@ t.test('a missed member counts as changed once a gateway reports its name or add
     { member: 'a', stage: 'observe' },
     { member: null, addresses: ['10.0.0.2'], stage: 'accept' },
     { member: 'c', stage: 'enforce' },
-  ];
+  ] as const;
   matches(t, stillMissed(missed, [{ rings: [], fences }]), [{ name: 'c' }]);
 });

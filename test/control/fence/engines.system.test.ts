@@ -5,7 +5,7 @@ import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync }
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import t from 'tap';
-import type { FenceStatus } from '../../../src/report/admin/status.ts';
+import type { FenceStatus } from '../../../src/control/api/status.ts';
 import { DIST, echoApp, eventually, freePort, start } from '../../commands/cli/fence-process.ts';
 import { lacks, matches } from '../../matches.ts';
 import { requireLinux } from '../../platform.ts';

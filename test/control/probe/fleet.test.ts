@@ -6,10 +6,10 @@ import type { Test } from 'tap';
 import t from 'tap';
 import { SYSTEM_CLOCK } from '../../../src/base/process/clock.ts';
 import { currentStageOf } from '../../../src/control/adoption/readiness/evidence.ts';
+import { BRIEF_ADOPTION_PATH } from '../../../src/control/api/peer-fence.ts';
 import { NO_LEADER, type RingLeader } from '../../../src/control/fence/leader.ts';
 import {
   ADMIN_ANSWER_MAX_BYTES,
-  ADOPTION_PATH,
   type AdminAnswer,
   type AnsweredFence,
   createAdminClient,
@@ -324,6 +324,14 @@ t.test('a fence, whatever else it says', async (t) => {
   t.strictSame(readAdminAnswer(body(unknown)), { outcome: 'fences', fences: [unknown] });
 });
 
+t.test('a refusal with a reason from a later release is left out', async (t) => {
+  const known = { address: '10.0.0.1', reason: 'peer_not_admitted', isApp: false };
+  t.strictSame(readAdminAnswer(body({ ...FENCE, refusals: [{ ...known, reason: 'later' }, known] })), {
+    outcome: 'fences',
+    fences: [{ ...FENCE, refusals: [known] }],
+  });
+});
+
 t.test('what is no JSON', async (t) => {
   for (const text of ['', '<html>', '{"fences":', '{"fences": [}]']) {
     t.strictSame(readAdminAnswer(text), { outcome: 'unknown', problem: 'not_json' }, text);
@@ -351,6 +359,9 @@ const SHAPES: Readonly<Record<string, string>> = {
   'a member that is a number': body({ ...FENCE, member: 7 }),
   'a name without end': body({ ...FENCE, member: 'a'.repeat(1_025) }),
   'starting, perhaps': body({ ...FENCE, starting: 'no' }),
+  'bypassed, perhaps': body({ ...FENCE, isBypassed: 'yes' }),
+  'an installation that is a number': body({ ...FENCE, installation: 7 }),
+  'ports that are no numbers': body({ ...FENCE, ports: [7946, 'x'] }),
   'one bad fence among good ones': JSON.stringify({ fences: [FENCE, FENCE, { ...FENCE, stage: 7 }] }),
   'a pit of lists': `${'['.repeat(100_000)}${']'.repeat(100_000)}`,
 };
@@ -422,7 +433,7 @@ t.test('a fence', async (t) => {
     response.end(GOOD);
   });
   t.strictSame(answer, { outcome: 'fences', fences: [FENCE] });
-  t.equal(asked, `GET ${ADOPTION_PATH}`);
+  t.equal(asked, `GET ${BRIEF_ADOPTION_PATH}`);
   t.strictSame(Object.keys(headers).sort(), ['accept', 'connection', 'host'], 'nothing secret is sent');
 });
 
@@ -447,7 +458,7 @@ t.test('HTTP that is no answer', async (t) => {
     }),
   );
   const redirect = await http(t, (_request, response) => {
-    response.writeHead(302, { location: `http://127.0.0.1:${target}${ADOPTION_PATH}` }).end(GOOD);
+    response.writeHead(302, { location: `http://127.0.0.1:${target}${BRIEF_ADOPTION_PATH}` }).end(GOOD);
   });
   t.strictSame(redirect, unknown('redirected'));
   t.equal(followed, 0, 'a redirect is not followed');

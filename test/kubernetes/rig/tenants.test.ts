@@ -1,7 +1,7 @@
 /** What the neighbours cannot do to a ring of serf at `enforce`: other namespaces of a real API server, and a ring of the same name in another cluster. */
 import { readFileSync } from 'node:fs';
 import t from 'tap';
-import { ADOPTION_PATH } from '../../../src/control/probe/fleet.ts';
+import { BRIEF_ADOPTION_PATH } from '../../../src/control/api/peer-fence.ts';
 import { STRANGER_WAIT_MS } from '../../../src/inputs/config/lookup-times.ts';
 import { RING_KIND, ringsPath } from '../../../src/inputs/kubernetes/gossip-ring.ts';
 import { ASK_AGAIN_MS } from '../../../src/proxy/pending-frames.ts';
@@ -95,7 +95,7 @@ t.test('a ring among neighbours', { skip }, async (t) => {
     await sleep(2 * ROUND_MS);
 
     const host = hosts.pop() as Host;
-    const response = JSON.parse(await fetchIn(node, `http://${host.ipv4}:${ADMIN_PORT}${ADOPTION_PATH}`));
+    const response = JSON.parse(await fetchIn(node, `http://${host.ipv4}:${ADMIN_PORT}${BRIEF_ADOPTION_PATH}`));
     await crashed.process.kill('SIGKILL');
     await call('DELETE', `${podsOf('default')}/mimir-1?gracePeriodSeconds=0`);
     // Poll quickly, so that the join arrives right after the gateway has seen the deletion.

@@ -1,10 +1,11 @@
 import t from 'tap';
 import { readiness } from '../../../src/control/adoption/readiness/readiness.ts';
+import type { AdoptionFence } from '../../../src/control/api/adoption.ts';
+import type { FenceStatus, Status } from '../../../src/control/api/status.ts';
 import type { FenceState } from '../../../src/control/fence/state.ts';
 import { readAdminAnswer } from '../../../src/control/probe/fleet.ts';
-import { ADOPTION_ROWS_MAX, type AdoptionFence } from '../../../src/report/admin/adoption.ts';
+import { ADOPTION_ROWS_MAX } from '../../../src/report/admin/adoption.ts';
 import { route } from '../../../src/report/admin/routes.ts';
-import type { FenceStatus, Status } from '../../../src/report/admin/status.ts';
 import {
   dnsRow,
   LEG,

@@ -2,9 +2,9 @@
 
 import t from 'tap';
 import type { Step } from '../../../src/control/adoption/readiness/readiness.ts';
+import type { Status } from '../../../src/control/api/status.ts';
 import type { Stage } from '../../../src/core/policy/stage.ts';
 import { route } from '../../../src/report/admin/routes.ts';
-import type { Status } from '../../../src/report/admin/status.ts';
 import { ringsOf } from '../../control/ring/rings-kit.ts';
 import { matches, startingWith } from '../../matches.ts';
 import { gatewayState, podState } from './gateway-state.ts';

@@ -1,9 +1,9 @@
 /** `/api/v1/members` and what the status says of the ring, over a ring that merged. */
 import t from 'tap';
+import type { Status } from '../../../src/control/api/status.ts';
 import type { FenceState } from '../../../src/control/fence/state.ts';
 import { createGossipView } from '../../../src/core/gossip/view.ts';
 import { route } from '../../../src/report/admin/routes.ts';
-import type { Status } from '../../../src/report/admin/status.ts';
 import type { StateChange } from '../../control/fence/state-kit.ts';
 import { START_MS } from '../../core/gossip/frames.ts';
 import { alive, mergedRing } from '../../core/gossip/merged-ring.ts';

@@ -1,8 +1,8 @@
 /** The routes, without a socket. */
 import t from 'tap';
+import type { Status } from '../../../src/control/api/status.ts';
 import { createAdmission, NO_ADMISSION_RULES } from '../../../src/core/policy/admission.ts';
 import { route } from '../../../src/report/admin/routes.ts';
-import type { Status } from '../../../src/report/admin/status.ts';
 import { START_MS } from '../../core/gossip/frames.ts';
 import { mergedRing } from '../../core/gossip/merged-ring.ts';
 import { matches } from '../../matches.ts';

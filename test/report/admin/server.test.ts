@@ -143,7 +143,7 @@ t.test('idle connections from many addresses do not shut out a probe', MANY_ADDR
 });
 
 t.test("slow questions do not shut out the leader's", MANY_ADDRESSES, async (t) => {
-  const server = await startAdmin({ ...processOf(), report: async (body) => json(200, body.length) }, ANY);
+  const server = await startAdmin({ ...processOf(), report: async (body) => json<number>(200, body.length) }, ANY);
   t.teardown(() => server.stop());
   const { port } = server.address;
   for (let client = 0; client < QUESTIONS_MAX; client++) {

@@ -6,15 +6,16 @@ import t from 'tap';
 import { type Block, linesOf } from '../../../src/base/terminal/layout.ts';
 import { draw, type Text } from '../../../src/base/terminal/text.ts';
 import { formatReport } from '../../../src/commands/cli/check.ts';
-import { fieldsOf } from '../../../src/commands/cli/client/admin.ts';
 import { exitCodeOf } from '../../../src/commands/cli/status/exit-code.ts';
 import { gatewayParts } from '../../../src/commands/cli/status/gateway.ts';
 import { summaryOf } from '../../../src/commands/cli/status/status.ts';
 import { createChanges } from '../../../src/commands/cli/watch/changes.ts';
 import { ringView } from '../../../src/commands/cli/watch/ring.ts';
+import type { GatewayStatus } from '../../../src/control/api/status.ts';
+import type { ReportedSignal } from '../../../src/control/api/summaries.ts';
 import { STAGES, type Stage } from '../../../src/core/policy/stage.ts';
 import { eventsOf } from '../../../src/modes/leader/events.ts';
-import type { RingOverview, ShownSignal } from '../../../src/report/admin/overview/model.ts';
+import type { RingOverview } from '../../../src/report/admin/overview/model.ts';
 import type { ProcessState } from '../../../src/report/admin/state.ts';
 import { statusOf } from '../../../src/report/admin/status.ts';
 import { isNotable } from '../../../src/report/findings/finding.ts';
@@ -82,7 +83,7 @@ async function checkProcess(state: ProcessState, own: readonly FindingCode[], al
   assert.deepEqual(codesOf(findings.filter(isNotable)), all, 'the page');
   assert.deepEqual([verdict.code, overview.verdict.kind], [all[0], FINDINGS[all[0]].verdict], 'the headline');
   const ofFence = own.filter((code) => !hasHeadline([code]) && code !== 'partition_ring_unread');
-  assert.deepEqual(codesOf(status.fences[0]?.findings.filter(isNotable)), ofFence, 'the status as JSON');
+  assert.deepEqual(codesOf(status.fences[0]?.findings?.filter(isNotable)), ofFence, 'the status as JSON');
   const logged = own.filter((code) => FINDINGS[code].level !== 'note' && !FINDINGS[code].isLoggedAtOnce);
   assert.deepEqual(await loggedBy(state), logged, 'the log');
 
@@ -165,11 +166,11 @@ t.test('gateways on up to three nodes, and the object', async (t) => {
   await t.resolves(fc.assert(property, { ...PROPERTY, includeErrorInReport: true }));
 });
 
-const statesOf = (signals: readonly ShownSignal[] = []) => signals.map(({ name, state }) => `${name} ${state}`);
+const statesOf = (signals: readonly ReportedSignal[] = []) => signals.map(({ name, state }) => `${name} ${state}`);
 const screenOf = (blocks: readonly Block[]) => textOf(linesOf(blocks, 10_000));
 
 /** Reads the states back from a terminal's text, and checks that it says what was seen and since when. */
-function checkText(surface: string, text: string, signals: readonly ShownSignal[]): void {
+function checkText(surface: string, text: string, signals: readonly ReportedSignal[]): void {
   const message = `${surface}:\n${text}`;
   const good = signals.filter(({ state }) => state === 'good');
   const summary = RegExp(`\\b(${good.length} good|${good.map(({ name }) => name).join(', ')}: good)`);
@@ -189,7 +190,7 @@ function checkText(surface: string, text: string, signals: readonly ShownSignal[
 }
 
 /** Checks the surfaces of one process, and returns its signals. */
-async function checkSignals(state: ProcessState): Promise<readonly ShownSignal[]> {
+async function checkSignals(state: ProcessState): Promise<readonly ReportedSignal[]> {
   const [overview, status] = [await overviewAt(state), await statusOf(state)];
   const ring = overview.rings[0] as RingOverview;
   const { signals = [], verdict } = ring;
@@ -201,7 +202,7 @@ async function checkSignals(state: ProcessState): Promise<readonly ShownSignal[]
   checkText('watch', screenOf([verdict.text, ...ringView(ring, overview)]), signals);
   checkText('watch in a pipe', textOf(createChanges()({ kind: 'overview', overview })), signals);
   if (status.gateway !== undefined) {
-    const parts = gatewayParts(fieldsOf(status.gateway), overview, {}, 0);
+    const parts = gatewayParts(status.gateway as GatewayStatus, overview, {}, 0);
     checkText('status --verbose', screenOf([verdict.text, ...parts.flat()]), signals);
     assert.deepEqual(overview.gateway?.cluster?.rings.rows[0]?.signals, signals, 'the table of all rings');
   }

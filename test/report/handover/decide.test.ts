@@ -1,8 +1,8 @@
 import { readFileSync } from 'node:fs';
 import t from 'tap';
-import type { LabelHandover } from '../../../src/control/telemetry/gateway-state.ts';
+import type { MemberFacts } from '../../../src/control/api/handover-facts.ts';
+import type { LabelHandover } from '../../../src/control/api/summaries.ts';
 import { decideHandover, type HandoverFacts } from '../../../src/report/handover/decide.ts';
-import type { MemberFacts } from '../../../src/report/handover/facts.ts';
 import { lacks, matches } from '../../matches.ts';
 import { member, RING } from './kit.ts';
 

@@ -1,6 +1,7 @@
 /** The facts about members, for the tests of the handover. */
+
+import type { MemberFacts } from '../../../src/control/api/handover-facts.ts';
 import { hexOf } from '../../../src/core/protocol/codec/text.ts';
-import type { MemberFacts } from '../../../src/report/handover/facts.ts';
 
 export const RING = 'tempo.prod';
 

@@ -1,22 +1,19 @@
 /** Selects and formats the findings in an admin API response, for `status` and `watch`. */
 import { type Text, toned } from '../../../base/terminal/text.ts';
+import type { RingOverview } from '../../../control/api/overview.ts';
 import type { ShownFinding } from '../../../report/admin/overview/model.ts';
 import { rowOf } from '../../../report/findings/finding.ts';
 import { levelOfNote, withoutFigures } from '../../../report/findings/released.ts';
 import type { Level } from '../../../report/findings/row.ts';
 
-interface Answered {
-  readonly findings?: readonly ShownFinding[];
-  readonly problems?: readonly string[];
-  readonly notes?: readonly string[];
-}
+type WithFindings = Partial<Pick<RingOverview, 'findings' | 'problems' | 'notes'>>;
 
 /**
  * Returns the findings that have the `wanted` level, such as `problem`. If another part of the output already shows a
  * finding, its `isListed` is false and this function omits it. Older Ringfence releases send only the text of each
  * finding.
  */
-export function findingsAt(answer: Answered, wanted: Level): readonly ShownFinding[] {
+export function findingsAt(answer: WithFindings, wanted: Level): readonly ShownFinding[] {
   const { findings, problems = [], notes = [] } = answer;
   const released = (text: string, level = levelOfNote(text)): ShownFinding => ({
     code: '',
@@ -29,7 +26,7 @@ export function findingsAt(answer: Answered, wanted: Level): readonly ShownFindi
   });
   const all = findings ?? [
     ...problems.map((text) => released(text, 'problem')),
-    ...notes.map((text) => released(String(text))),
+    ...notes.map((text) => released(text)),
   ];
   return all.filter(({ level, isListed }) => isListed && level === wanted);
 }
@@ -38,12 +35,12 @@ export function findingsAt(answer: Answered, wanted: Level): readonly ShownFindi
  * Returns the ring's problems that do not concern a particular fence. The other problems are omitted because a gateway
  * lists each of them under the fence's pod.
  */
-export function problemsBesidePods({ findings = [] }: Answered = {}): readonly string[] {
+export function problemsBesidePods({ findings = [] }: WithFindings = {}): readonly string[] {
   return findingsAt({ findings }, 'problem').flatMap(({ fences, text }) => (fences.length === 0 ? text : []));
 }
 
 /** Returns a gateway's problems. If a ring is chosen, the problems of other rings are omitted. */
-export function gatewayProblems(gateway: Answered | null, chosen: string | undefined): readonly string[] {
+export function gatewayProblems(gateway: WithFindings | null, chosen: string | undefined): readonly string[] {
   const all = findingsAt(gateway ?? {}, 'problem');
   return all.flatMap(({ ring = chosen, text }) => (chosen === undefined || ring === chosen ? text : []));
 }

@@ -2,8 +2,10 @@
 
 import { type Block, field } from '../../../base/terminal/layout.ts';
 import { type Text, toned } from '../../../base/terminal/text.ts';
-import type { RingOverview, ShownHandover } from '../../../report/admin/overview/model.ts';
-import { handoverWithoutLeader, processFactsSchema } from '../../../report/handover/without-leader.ts';
+import { isIntact } from '../../../control/api/read.ts';
+import type { LabelHandover } from '../../../control/api/summaries.ts';
+import type { RingOverview } from '../../../report/admin/overview/model.ts';
+import { handoverWithoutLeader } from '../../../report/handover/without-leader.ts';
 
 type RingSummary = Pick<RingOverview, 'id' | 'verdict' | 'labelHandover' | 'handoverFacts'>;
 
@@ -12,9 +14,9 @@ const LOSS =
   "Without fences, you lose merge detection, the allowlist, the malformed-message filter, and Ringfence's alerts.";
 
 /** Returns undefined if the gateways have no leader, or if the answer depends on fences that were not queried. */
-export function handoverOf(ring: RingSummary): ShownHandover | undefined {
-  const facts = processFactsSchema.safeParse(ring.handoverFacts).data;
-  if (ring.labelHandover !== undefined || facts === undefined) return ring.labelHandover;
+export function handoverOf(ring: RingSummary): LabelHandover | undefined {
+  const { labelHandover, handoverFacts: facts } = ring;
+  if (labelHandover !== undefined || facts === undefined || !isIntact(facts)) return labelHandover;
   const handover = handoverWithoutLeader(ring, facts);
   return facts.others.length === 0 || handover.state === 'unsupported' ? handover : undefined;
 }

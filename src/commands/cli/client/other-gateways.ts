@@ -6,26 +6,15 @@
 import { isIP } from 'node:net';
 import { SYSTEM_CLOCK } from '../../../base/process/clock.ts';
 import { oneLine } from '../../../base/process/exit.ts';
-import { ADOPTION_PATH } from '../../../control/probe/fleet.ts';
+import { type Adoption, type BriefFence, briefAdoptionSchema } from '../../../control/api/adoption.ts';
+import { BRIEF_ADOPTION_PATH } from '../../../control/api/peer-fence.ts';
+import { readResponse } from '../../../control/api/read.ts';
 import { ApiError } from '../../../inputs/kubernetes/api-error.ts';
 import { openSelection } from '../../../inputs/kubernetes/pod-selection.ts';
 import { listPods } from '../../../inputs/kubernetes/pod-watch.ts';
 import type { WriteToken } from '../../../report/admin/auth.ts';
-import {
-  adminAt,
-  adoptionFences,
-  adoptionPath,
-  askAdoption,
-  askEach,
-  callAdmin,
-  type Fields,
-  fieldsOf,
-  informedFirst,
-  listOf,
-  noSuchRing,
-  textOf,
-  whyUnanswered,
-} from './admin.ts';
+import { adminAt, askEach, callAdmin, noSuchRing, whyUnanswered } from './admin.ts';
+import { adoptionPath, askAdoption, askBriefAdoption, informedFirst } from './adoption.ts';
 
 /**
  * The Kubernetes label that the chart gives gateway pods. Only the gateway's own namespace is searched, because anyone
@@ -48,11 +37,10 @@ export interface GatewayAt {
 export interface GatewayFences {
   /** The URL at which this gateway serves its admin API. */
   readonly admin: string;
-  /** The gateway's fences, as /api/v1/adoption?brief=true returns them. */
-  readonly fences: readonly Fields[];
+  readonly fences: readonly BriefFence[];
 }
 
-export interface OtherGateways {
+export interface GatewaySurvey {
   readonly answered: readonly GatewayFences[];
   /** One line per unresponsive node, or a line that explains why the nodes were not queried. */
   readonly missing: readonly string[];
@@ -70,38 +58,35 @@ export interface RingChoice {
  * node has no pod of the ring, returns the URL and fences of a gateway that has such a pod.
  */
 export async function findRing({ admin, token, ring }: RingChoice): Promise<GatewayFences> {
-  const { answer, fences } = await askAdoption({ admin, token, path: ADOPTION_PATH });
-  const isOfRing = ({ cluster }: Fields) => cluster === ring;
-  if (ring === undefined || answer['node'] === undefined || fences.some(isOfRing)) return { admin, fences };
+  const { node, fences } = await askBriefAdoption({ admin, token });
+  const isOfRing = ({ cluster }: BriefFence): boolean => cluster === ring;
+  if (ring === undefined || node === undefined || fences.some(isOfRing)) return { admin, fences };
   // Only the full /api/v1/adoption response lists the gateways. Ask about a single fence, so that the response stays
   // small.
-  const [one] = fences;
-  const full = await askAdoption({ admin, token, path: adoptionPath(one && String(one['name'])) });
-  const { answered, missing } = await askOtherGateways(admin, answer['node'], {
-    told: toldGateways(admin, full.answer),
-    isEnough: (gateway) => gateway.fences.some((fence) => isOfRing(fence) && fence['member'] !== null),
+  const full = await askAdoption({ admin, token, path: adoptionPath(fences[0]?.name) });
+  const { answered, missing } = await askOtherGateways(admin, node, {
+    reported: reportedGateways(admin, full),
+    isEnough: (gateway) => gateway.fences.some((fence) => isOfRing(fence) && fence.member !== null),
   });
   const all = fencesOf([{ admin, fences }, ...answered]);
   const found = all.find(({ fence }) => isOfRing(fence));
   if (found !== undefined) return found.gateway;
   throw noSuchRing(
     ring,
-    all.map(({ fence }) => fence['cluster']),
+    all.map(({ fence }) => fence.cluster),
     missing,
   );
 }
 
 /**
- * Extracts the other nodes' gateways from `answer`, a full /api/v1/adoption response from the gateway at `admin`. If
- * `ring` is set, returns only the gateways that fence pods of that ring.
+ * Returns the other nodes' gateways that the leader has reported to the gateway at `admin`. If `ring` is set, returns
+ * only the gateways that fence pods of that ring.
  */
-export function toldGateways(admin: string, answer: Fields, ring?: unknown): readonly GatewayAt[] {
-  return listOf(answer['gateways'])
-    .map(fieldsOf)
-    .filter(({ node, rings }) => node !== answer['node'] && (ring === undefined || listOf(rings).includes(ring)))
-    .map(({ node, address }) => ({ node: textOf(node) ?? '-', name: String(address) }))
-    .filter(({ name }) => isIP(name) !== 0)
-    .map((gateway) => ({ ...gateway, admin: adminAt(gateway.name, admin) }));
+export function reportedGateways(admin: string, adoption: Adoption, ring?: string): readonly GatewayAt[] {
+  return (adoption.gateways ?? [])
+    .filter(({ node, rings }) => node !== adoption.node && (ring === undefined || rings.includes(ring)))
+    .filter(({ address }) => isIP(address) !== 0)
+    .map(({ node, address }) => ({ node, name: address, admin: adminAt(address, admin) }));
 }
 
 /**
@@ -110,7 +95,7 @@ export function toldGateways(admin: string, answer: Fields, ring?: unknown): rea
  */
 export async function listGateways(
   admin: string,
-  node: unknown,
+  node: string,
   timeoutMs: number,
 ): Promise<readonly GatewayAt[] | string> {
   const selection = openSelection(GATEWAY_PODS, SYSTEM_CLOCK);
@@ -132,7 +117,7 @@ export async function listGateways(
 
 interface Search {
   /** Known gateways, which are queried without waiting for the API server's list. */
-  readonly told?: readonly GatewayAt[];
+  readonly reported?: readonly GatewayAt[];
   /** Whether this gateway's response is sufficient, so that the search can stop waiting for the others. */
   isEnough?(gateway: GatewayFences): boolean;
 }
@@ -140,9 +125,9 @@ interface Search {
 /** Queries the other nodes' gateways for their fences. `admin` and `node` identify the local gateway. */
 export async function askOtherGateways(
   admin: string,
-  node: unknown,
-  { told = [], isEnough }: Search = {},
-): Promise<OtherGateways> {
+  node: string,
+  { reported = [], isEnough }: Search = {},
+): Promise<GatewaySurvey> {
   const answered = new Map<string, GatewayFences>();
   const failed = new Map<string, string>();
   const notAsked: string[] = [];
@@ -163,7 +148,7 @@ export async function askOtherGateways(
       if (typeof listed === 'string') notAsked.push(oneLine(`Other nodes were not queried: ${listed}`));
       else await askEach(listed, ask);
     };
-    Promise.all([askEach(told, ask), askListed()]).then(resolve, reject);
+    Promise.all([askEach(reported, ask), askListed()]).then(resolve, reject);
   });
   const missing = [...failed].flatMap(([name, line]) => (answered.has(name) ? [] : line));
   return { answered: [...answered.values()], missing: [...missing.sort(), ...notAsked] };
@@ -172,7 +157,7 @@ export async function askOtherGateways(
 /**
  * Returns every fence with its gateway. Fences that know no members yet, because their app has not gossiped, come last.
  */
-export function fencesOf(gateways: readonly GatewayFences[]): readonly { gateway: GatewayFences; fence: Fields }[] {
+export function fencesOf(gateways: readonly GatewayFences[]): readonly { gateway: GatewayFences; fence: BriefFence }[] {
   return gateways
     .flatMap((gateway) => gateway.fences.map((fence) => ({ gateway, fence })))
     .sort((a, b) => informedFirst(a.fence, b.fence));
@@ -181,7 +166,7 @@ export function fencesOf(gateways: readonly GatewayFences[]): readonly { gateway
 /** Resolves with the gateway's fences, or with the reason why it did not answer. */
 async function askGateway(admin: string): Promise<GatewayFences | string> {
   try {
-    const fences = adoptionFences(await callAdmin({ admin, path: ADOPTION_PATH }), undefined);
+    const { fences } = readResponse(briefAdoptionSchema, await callAdmin({ admin, path: BRIEF_ADOPTION_PATH })) ?? {};
     return fences === undefined ? 'the process at that address is not a gateway' : { admin, fences };
   } catch (error) {
     return whyUnanswered(error);

@@ -4,9 +4,11 @@
  */
 
 import { type Text, type Tone, toned } from '../../../base/terminal/text.ts';
+import { overviewSchema } from '../../../control/api/overview.ts';
+import { readResponse } from '../../../control/api/read.ts';
 import type { WriteToken } from '../../../report/admin/auth.ts';
 import type { Advice, ForeignTraffic, Overview, RingOverview, Verdict } from '../../../report/admin/overview/model.ts';
-import { callAdmin, fieldsOf } from './admin.ts';
+import { callAdmin } from './admin.ts';
 
 /** The flags that select a fence or a ring. */
 export interface Choice {
@@ -17,28 +19,7 @@ export interface Choice {
 /** Resolves with undefined if the request fails, for example because the fence runs an older Ringfence release. */
 export async function askOverview(admin: string, token: WriteToken | undefined): Promise<Overview | undefined> {
   const answer = await callAdmin({ admin, token, path: '/api/v1/overview' }).catch(() => undefined);
-  return isOverview(answer) ? answer : undefined;
-}
-
-/** Checks enough fields to distinguish an overview from another program's response. */
-export function isOverview(value: unknown): value is Overview {
-  const { verdict, rings } = fieldsOf(value);
-  return isAnswer(verdict) && Array.isArray(rings) && rings.every(isRing);
-}
-
-export function isAnswer(value: unknown): boolean {
-  return ['head', 'text', 'short'].every((key) => typeof fieldsOf(value)[key] === 'string');
-}
-
-function isRing(value: unknown): boolean {
-  const { verdict, knocks, ladder, fences, living, members, outsiders, problems, notes } = fieldsOf(value);
-  return (
-    [verdict, knocks, fieldsOf(ladder)['advice']].every(isAnswer) &&
-    [fences, problems, notes, fieldsOf(ladder)['rungs'], fieldsOf(members)['rows'], fieldsOf(outsiders)['rows']].every(
-      Array.isArray,
-    ) &&
-    typeof fieldsOf(living)['total'] === 'number'
-  );
+  return readResponse(overviewSchema, answer);
 }
 
 export function chosenRings(overview: Overview | undefined, { fence, ring }: Choice): readonly RingOverview[] {

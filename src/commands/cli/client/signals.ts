@@ -1,16 +1,13 @@
-/** Reads and formats a ring's signals, for `status`, `watch` and `check`. */
+/** Formats a ring's signals, for `status`, `watch` and `check`. */
 import { type Block, field } from '../../../base/terminal/layout.ts';
 import { type Text, toned } from '../../../base/terminal/text.ts';
-import type { ReportedSignal } from '../../../control/telemetry/gateway-state.ts';
-import type { ShownSignal } from '../../../report/admin/overview/model.ts';
+import type { RingOverview } from '../../../control/api/overview.ts';
+import type { ReportedSignal } from '../../../control/api/summaries.ts';
 import { utcText } from '../../../report/findings/words.ts';
 import { briefText, detailText, needsAttention, stateText, unmeasuredTexts } from '../../../report/page/signal-text.ts';
-import { fieldsOf, listOf, textOf } from './admin.ts';
 
 /** A ring in a response of any Ringfence release. Earlier releases send no signals. */
-export interface WithSignals {
-  readonly signals?: unknown;
-}
+export type WithSignals = Pick<RingOverview, 'signals'>;
 
 export interface SignalFormat {
   /** The other text on the screen. Its sentences are not repeated. */
@@ -19,25 +16,12 @@ export interface SignalFormat {
   readonly isVerbose?: boolean;
 }
 
-/** Drops malformed entries, and keeps names and states that this release does not know. */
-export function signalsOf(ring: WithSignals | undefined): ReportedSignal[] {
-  const textsOf = (list: unknown) => (list === undefined ? list : listOf(list).flatMap((one) => textOf(one) ?? []));
-  return listOf(ring?.signals).flatMap((value) => {
-    const { name, state, text, peers, since, findings } = fieldsOf(value);
-    if (typeof name !== 'string' || typeof state !== 'string') return [];
-    return {
-      name,
-      state,
-      text: typeof text === 'string' ? text : undefined,
-      peers: textsOf(peers),
-      since: textOf(since),
-      findings: textsOf(findings),
-    };
-  });
+export function signalsOf(ring: WithSignals | undefined): readonly ReportedSignal[] {
+  return ring?.signals ?? [];
 }
 
 /** Returns a line for each signal that needs attention, and then sums up the others. */
-export function signalTexts(signals: readonly ShownSignal[], { shown, isVerbose = false }: SignalFormat): Text[] {
+export function signalTexts(signals: readonly ReportedSignal[], { shown, isVerbose = false }: SignalFormat): Text[] {
   const lines: Text[] = [];
   let printed = shown;
   for (const signal of signals.filter(needsAttention)) {
@@ -63,13 +47,13 @@ export function signalCell(ring: WithSignals): Text {
   return toned(signals.some(needsAttention) ? tone : undefined, briefText(signals));
 }
 
-function headOf(signal: ShownSignal): Text {
+function headOf(signal: ReportedSignal): Text {
   const sinceMs = Date.parse(signal.since ?? '');
   const state = signal.state === 'bad' ? toned('bad', 'BAD') : toned('warn', stateText(signal));
   return [`${signal.name}: `, state, Number.isNaN(sinceMs) ? '.' : ` since ${utcText(sinceMs)}.`];
 }
 
-function summaryOf(signals: readonly ShownSignal[]): string {
+function summaryOf(signals: readonly ReportedSignal[]): string {
   const good = namesIn('good', signals);
   const unmeasured = namesIn('not_measured', signals);
   if (good.length === signals.length || unmeasured.length === signals.length) return briefText(signals);
@@ -79,6 +63,6 @@ function summaryOf(signals: readonly ShownSignal[]): string {
   return parts.join('; ');
 }
 
-function namesIn(state: string, signals: readonly ShownSignal[]): string[] {
+function namesIn(state: string, signals: readonly ReportedSignal[]): string[] {
   return signals.filter((signal) => signal.state === state).map(({ name }) => name);
 }

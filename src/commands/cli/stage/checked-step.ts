@@ -1,12 +1,12 @@
 /** A stage change that the fences have checked but not applied. `--dry-run` and `--wait` use it. */
 import type { Refusal } from '../../../base/terminal/print.ts';
 import { STARTING_WHY } from '../../../control/adoption/stage-guard.ts';
+import type { FenceResult } from '../../../control/api/stage-change.ts';
 import { STAGES, type Stage } from '../../../core/policy/stage.ts';
-import type { Fields } from '../client/admin.ts';
 
 export interface CheckedStep {
-  /** One row for each fence that answered, as /api/v1/stage returns it. */
-  readonly fences: readonly Fields[];
+  /** The result of each fence that responded. */
+  readonly fences: readonly FenceResult[];
   /** The reasons why the fences would refuse the stage change, one line per reason. Empty if they would accept it. */
   readonly reasons: readonly string[];
   /**
@@ -25,11 +25,11 @@ export interface CheckedStep {
 export type CheckStep = (stage: Stage) => Promise<CheckedStep>;
 
 /** Whether the fence does not know its stage yet. Such a fence will adopt the ring's stage. */
-export function isStarting({ code, error }: Fields): boolean {
+export function isStarting({ code, error }: FenceResult): boolean {
   return code === 'starting' || error === STARTING_WHY;
 }
 
 /** The current stage of each fence that has one. */
 export function stagesOf({ fences }: Pick<CheckedStep, 'fences'>): readonly Stage[] {
-  return fences.flatMap((row) => (isStarting(row) ? [] : (STAGES.find((stage) => stage === row['from']) ?? [])));
+  return fences.flatMap((row) => (isStarting(row) ? [] : (STAGES.find((stage) => stage === row.from) ?? [])));
 }

@@ -2,18 +2,11 @@
 
 import { CliError, EXIT, oneLine } from '../../../base/process/exit.ts';
 import type { StepOrder } from '../../../control/adoption/manual-step.ts';
-import { escapeText } from '../../../core/protocol/codec/text.ts';
-import {
-  adoptionPath,
-  askAdoption,
-  type Fields,
-  fieldsOf,
-  informedFirst,
-  listOf,
-  noSuchRing,
-  textOf,
-} from '../client/admin.ts';
-import { findRing, type GatewayAt, listGateways, type RingChoice, toldGateways } from '../client/other-gateways.ts';
+import type { Adoption, AdoptionMember, BriefFence } from '../../../control/api/adoption.ts';
+import { evidenceOf, isComplete } from '../../../control/api/read.ts';
+import { noSuchRing } from '../client/admin.ts';
+import { adoptionPath, askAdoption, informedFirst, invalidAdoption, memberNameOf } from '../client/adoption.ts';
+import { findRing, type GatewayAt, listGateways, type RingChoice, reportedGateways } from '../client/other-gateways.ts';
 
 /**
  * The timeout for asking the API server for the list of gateways. It is short, because that list only supplements the
@@ -26,7 +19,7 @@ export interface FleetFlags extends RingChoice {
   readonly force?: boolean;
 }
 
-export interface Member {
+export interface FleetMember {
   /** The escaped member name. Undefined if gossip lists no member at the address. */
   readonly name: string | undefined;
   readonly address: string;
@@ -56,14 +49,14 @@ interface ListingFence {
   readonly localMembers: ReadonlySet<string | undefined>;
 }
 
-export interface Fleet extends ListingFence {
+export interface FleetRing extends ListingFence {
   /** The key that identifies the ring in a request, in hex. */
   readonly label: string;
   /** The ring's name, as used with `--ring`. */
   readonly ring: string;
   /** The members that have, or may have, a fence in another process. */
-  readonly members: readonly Member[];
-  /** How many further members the fence knows but did not list. */
+  readonly members: readonly FleetMember[];
+  /** How many further members the fence knows, but did not list or listed with an invalid field. */
   readonly more: number;
   /** The sequence number and time of the ring's last stage command, as far as the process at `admin` knows. */
   readonly lastOrder: StepOrder | undefined;
@@ -73,7 +66,7 @@ export interface Fleet extends ListingFence {
 
 interface FleetGateways {
   /** The gateways on other nodes that have pods of the ring, according to the leader. */
-  readonly told: readonly GatewayAt[];
+  readonly reported: readonly GatewayAt[];
   /** The gateways on all other nodes, if the API server lists them within LIST_MS. */
   readonly listed: Promise<readonly GatewayAt[]>;
 }
@@ -82,9 +75,10 @@ interface FleetGateways {
  * Finds the members and gateways of the ring that `flags` select. Rejects with a CliError on failure, for example if
  * the flags match no ring or several rings.
  */
-export async function fleetOf(flags: FleetFlags): Promise<Fleet> {
+export async function fleetOf(flags: FleetFlags): Promise<FleetRing> {
   const { fence: only, ring } = flags;
   const { admin, fences } = await findRing(flags);
+  if (!isComplete(fences)) throw invalidAdoption();
   const meant = fences
     .filter(({ name, cluster }) => (only === undefined || name === only) && (ring === undefined || cluster === ring))
     .sort(informedFirst);
@@ -98,20 +92,22 @@ export async function fleetOf(flags: FleetFlags): Promise<Fleet> {
       oneLine(`ringfence: this process has several rings; choose one with --ring: ${names}`),
     ]);
   }
-  const localMembers = new Set(
-    fences.filter((fence) => keyOf(fence) === keyOf(first)).map(({ member }) => nameOf(member)),
-  );
-  const source = { admin, fence: String(first['name']), localMembers };
-  const { answer, ...listing } = await membersAt(flags, source);
-  const { node } = answer;
-  const list = () => listGateways(admin, node, LIST_MS).then((found) => (typeof found === 'string' ? [] : found));
+  const localMembers = new Set(fences.filter((fence) => keyOf(fence) === keyOf(first)).map(memberNameOf));
+  const source = { admin, fence: first.name, localMembers };
+  const { adoption, ...listing } = await membersAt(flags, source);
   return {
     ...source,
     ...listing,
     label: keyOf(first),
-    ring: textOf(first['cluster']) ?? '',
-    gateways: node === undefined ? undefined : { told: toldGateways(admin, answer, first['cluster']), listed: list() },
+    ring: first.cluster,
+    gateways: gatewaysOf(admin, adoption, first.cluster),
   };
+}
+
+function gatewaysOf(admin: string, adoption: Adoption, ring: string): FleetGateways | undefined {
+  if (adoption.node === undefined) return undefined;
+  const listed = listGateways(admin, adoption.node, LIST_MS).then((found) => (typeof found === 'string' ? [] : found));
+  return { reported: reportedGateways(admin, adoption, ring), listed };
 }
 
 /** Asks one fence for the ring's current members. Rejects with a CliError on failure. */
@@ -119,50 +115,58 @@ export async function membersAt(
   flags: FleetFlags,
   { admin, fence: fenceName, localMembers }: ListingFence,
   timeoutMs?: number,
-): Promise<Pick<Fleet, 'members' | 'more' | 'lastOrder'> & { readonly answer: Fields }> {
+): Promise<Pick<FleetRing, 'members' | 'more' | 'lastOrder'> & { readonly adoption: Adoption }> {
   const token = admin === flags.admin ? flags.token : undefined;
-  const { answer, fences } = await askAdoption({ admin, token, path: adoptionPath(fenceName), timeoutMs });
-  const [fence = {}] = fences;
-  const rows = listOf(fence['members']).map(fieldsOf);
-  const total = fence['membersTotal'];
-  const members = rows
-    .concat(listOf(fence['labelledPeers']).map((address) => ({ address, foreignLabel: null })))
-    .filter(({ address }) => typeof address === 'string')
-    .map(({ name, address, state, inDns, foreignLabel, quarantined, whySkipped }) => ({
-      name: textOf(name),
-      address: String(address),
-      isGone: state === 'dead' || state === 'left',
-      isExpected: state === 'alive' || state === 'suspect' || inDns === true,
-      isForeign: foreignLabel !== null,
-      isQuarantined: quarantined === true,
-      whySkipped: textOf(whySkipped),
-    }));
+  const adoption = await askAdoption({ admin, token, path: adoptionPath(fenceName), timeoutMs });
+  const [fence] = adoption.fences;
+  const evidence = fence && evidenceOf(fence, ['membersTotal', 'labelledPeers']);
+  if (fence === undefined || evidence === undefined) throw invalidAdoption();
+  const listed = fence.members.flatMap((row) => memberOf(row) ?? []);
+  const members = [...listed, ...(evidence.labelledPeers ?? []).map(unlistedMemberAt)];
   return {
-    answer,
+    adoption,
     members: members.filter(({ name, isForeign }) => isForeign || name === undefined || !localMembers.has(name)),
-    more: typeof total === 'number' ? total - rows.length : 0,
-    lastOrder: lastOrderIn(fence),
+    more: evidence.membersTotal - listed.length,
+    lastOrder: fence.lastOrder,
+  };
+}
+
+/** Returns undefined if it is not known whether the member must be contacted. */
+function memberOf(row: AdoptionMember): FleetMember | undefined {
+  const evidence = evidenceOf(row, ['name', 'address', 'state', 'inDns', 'foreignLabel', 'quarantined']);
+  if (evidence === undefined) return undefined;
+  const { name, address, state, inDns, foreignLabel, quarantined = false } = evidence;
+  const isGone = state === 'dead' || state === 'left';
+  return {
+    name: name === null ? undefined : oneLine(name),
+    address,
+    isGone,
+    // A state that this release does not know counts as alive.
+    isExpected: inDns || (state !== null && !isGone),
+    isForeign: foreignLabel !== null,
+    isQuarantined: quarantined,
+    whySkipped: row.whySkipped,
+  };
+}
+
+function unlistedMemberAt(address: string): FleetMember {
+  return {
+    name: undefined,
+    address,
+    isGone: false,
+    isExpected: false,
+    isForeign: false,
+    isQuarantined: false,
+    whySkipped: undefined,
   };
 }
 
 /**
  * Returns the key that identifies a fence's ring in a stage request. Older Ringfence releases use the cluster label as
- * the key.
+ * the key. Throws a CliError if the response does not identify the ring.
  */
-export function keyOf({ ringKey, label }: Readonly<Record<string, unknown>>): string {
-  return String(ringKey ?? label);
-}
-
-/**
- * Returns the sequence number and time of the fence's last stage command. Older Ringfence releases do not report them.
- */
-export function lastOrderIn({ lastOrder }: Readonly<Record<string, unknown>>): StepOrder | undefined {
-  const { sequence, atMs } = fieldsOf(lastOrder);
-  const isWhole = Number.isSafeInteger(sequence) && Number.isSafeInteger(atMs);
-  return isWhole ? { sequence: Number(sequence), atMs: Number(atMs) } : undefined;
-}
-
-/** Converts the `member` field of a fence's response to the format of `Member.name`. */
-export function nameOf(member: unknown): string | undefined {
-  return typeof member === 'string' ? textOf(escapeText(member)) : undefined;
+export function keyOf(fence: BriefFence): string {
+  const evidence = evidenceOf(fence, ['ringKey', 'label']);
+  if (evidence === undefined) throw invalidAdoption();
+  return evidence.ringKey ?? evidence.label;
 }

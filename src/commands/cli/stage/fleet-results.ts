@@ -5,40 +5,42 @@ import { groups } from '../../../base/process/group-by.ts';
 import { type Block, paragraph } from '../../../base/terminal/layout.ts';
 import { print, Refusal } from '../../../base/terminal/print.ts';
 import { type Text, toned } from '../../../base/terminal/text.ts';
-import { adminAt, type Fields, listOf, textOf } from '../client/admin.ts';
+import type { FenceResult } from '../../../control/api/stage-change.ts';
+import { adminAt } from '../client/admin.ts';
+import { memberNameOf } from '../client/adoption.ts';
 import type { GatewayAt } from '../client/other-gateways.ts';
 import { isStarting } from './checked-step.ts';
-import { type Fleet, type FleetFlags, type Member, nameOf } from './fleet-members.ts';
+import type { FleetFlags, FleetMember, FleetRing } from './fleet-members.ts';
 
 /**
  * The response of one admin API, with one entry per fence, or the reason why the request failed. `isRefusal` means that
  * a server at that address responded with an error.
  */
-export type Answer = readonly Fields[] | { readonly why: string; readonly isRefusal: boolean };
+export type StageReply = readonly FenceResult[] | { readonly why: string; readonly isRefusal: boolean };
 
 /** The responses to one request that was sent to the whole fleet. */
-export interface Round {
+export interface FleetReplies {
   /** Keyed by admin API URL. */
-  readonly answers: ReadonlyMap<string, Answer>;
+  readonly answers: ReadonlyMap<string, StageReply>;
   readonly gateways: readonly GatewayAt[];
 }
 
 /** The criteria for evaluating the responses. */
-export interface Goal {
+export interface Criteria {
   /** The stages that count as success. A fence that reports any other stage counts as a failure. */
-  readonly stages: readonly unknown[];
+  readonly stages: readonly string[];
   /**
    * Whether the command fails if a gateway with pods of the ring does not respond. If true, it fails even when the
    * fences of those pods respond at the pods' own addresses.
    */
   readonly needsGateways: boolean;
   /** Whether it is acceptable that nothing responds at the member's address. */
-  mayBeSilent(member: Member): boolean;
+  mayBeSilent(member: FleetMember): boolean;
   /** Whether the member is considered foreign, and therefore not contacted. */
-  isForeign(member: Member): boolean;
+  isForeign(member: FleetMember): boolean;
 }
 
-export interface Said {
+export interface ResultLine {
   /** Whether the request succeeded. Also true if no fence of this ring runs at that address. */
   readonly isOk: boolean;
   readonly text: string;
@@ -50,18 +52,18 @@ export interface Said {
 }
 
 /** Returns the members that do not appear in any gateway's response. */
-export function unguarded(fleet: Fleet, { answers, gateways }: Round): readonly Member[] {
+export function unguarded(fleet: FleetRing, { answers, gateways }: FleetReplies): readonly FleetMember[] {
   if (fleet.gateways === undefined) return fleet.members;
   const rows = [fleet, ...gateways].flatMap(({ admin = '' }) => rowsOf(answers.get(admin)));
-  const addresses = new Set(rows.flatMap((row) => listOf(row['addresses'])));
+  const addresses = new Set(rows.flatMap((row) => row.addresses ?? []));
   // Also match by name, because gateways on older Ringfence releases do not report their members' addresses.
-  const names = new Set(rows.flatMap(({ member }) => nameOf(member) ?? []));
+  const names = new Set(rows.flatMap((row) => memberNameOf(row) ?? []));
   return fleet.members.filter(
     ({ name, address }) => !addresses.has(address) && !(name !== undefined && names.has(name)),
   );
 }
 
-export function rowsOf(answer: Answer | undefined): readonly Fields[] {
+export function rowsOf(answer: StageReply | undefined): readonly FenceResult[] {
   return answer === undefined || 'why' in answer ? [] : answer;
 }
 
@@ -69,7 +71,7 @@ export function rowsOf(answer: Answer | undefined): readonly Fields[] {
  * Prints the successes, and throws a Refusal that lists any failures. Keep the form `FAILED  NAME ADDRESS: WHY`, which
  * the kubectl plugin parses.
  */
-export function finish(said: readonly Said[], head: string, there: Text, remarks: readonly Block[] = []): number {
+export function finish(said: readonly ResultLine[], head: string, there: Text, remarks: readonly Block[] = []): number {
   print([...linesOf(said, true).map((line) => paragraph('', line, 4)), ...remarks]);
   const failed = linesOf(said, false);
   if (failed.length === 0) return EXIT.ok;
@@ -79,26 +81,32 @@ export function finish(said: readonly Said[], head: string, there: Text, remarks
   ]);
 }
 
-export function linesOf(said: readonly Said[], isOk: boolean): readonly string[] {
+export function linesOf(said: readonly ResultLine[], isOk: boolean): readonly string[] {
   return said.filter((row) => row.isOk === isOk).map(({ text }) => oneLine(text));
 }
 
-export function sayRound(flags: FleetFlags, fleet: Fleet, goal: Goal, round: Round): readonly Said[] {
+export function sayRound(
+  flags: FleetFlags,
+  fleet: FleetRing,
+  goal: Criteria,
+  round: FleetReplies,
+): readonly ResultLine[] {
   const { admin, more } = fleet;
-  const answerOf = (url = ''): Answer => round.answers.get(url) ?? { why: 'it was not contacted', isRefusal: false };
-  const sayRows = (answer: Answer, where: string) =>
-    rowsOf(answer).map((row) => sayFence(`${textOf(row['fence']) ?? 'this fence'} (${where})`, row, goal));
+  const answerOf = (url = ''): StageReply =>
+    round.answers.get(url) ?? { why: 'it was not contacted', isRefusal: false };
+  const sayRows = (answer: StageReply, where: string) =>
+    rowsOf(answer).map((row) => sayFence(`${row.fence} (${where})`, row, goal));
   const first = answerOf(admin);
   const isHere = admin === flags.admin;
   // During a rolling update, a node has two gateways. The gateway that the leader reported may already have stopped.
-  const nodes = groups(round.gateways, ({ node }) => node).flatMap((ours): readonly Said[] => {
+  const nodes = groups(round.gateways, ({ node }) => node).flatMap((ours): readonly ResultLine[] => {
     const [{ node, admin: url }] = ours;
     const answer = answerOf(url);
     if (!('why' in answer) || ours.some((one) => !('why' in answerOf(one.admin))))
       return ours.flatMap((one) => sayRows(answerOf(one.admin), node));
     // A gateway that the leader did not report might not have any pods of this ring, so the command does not require a
     // response from it. If the gateway does have such a pod, the output line for that member shows the failure.
-    const isOk = !goal.needsGateways || !fleet.gateways?.told.some((one) => one.node === node);
+    const isOk = !goal.needsGateways || !fleet.gateways?.reported.some((one) => one.node === node);
     return [{ isOk, text: `the gateway on ${node}: ${answer.why}` }];
   });
   const members = unguarded(fleet, round);
@@ -117,11 +125,11 @@ export function sayRound(flags: FleetFlags, fleet: Fleet, goal: Goal, round: Rou
   ];
 }
 
-function whoText({ name, address }: Member): string {
+function whoText({ name, address }: FleetMember): string {
   return name === undefined ? address : `${name} ${address}`;
 }
 
-export function sayMember(asked: Member, answer: Answer, goal: Goal): Said {
+export function sayMember(asked: FleetMember, answer: StageReply, goal: Criteria): ResultLine {
   const { name, isGone, whySkipped } = asked;
   const who = whoText(asked);
   if ('why' in answer) {
@@ -141,22 +149,20 @@ export function sayMember(asked: Member, answer: Answer, goal: Goal): Said {
   const own =
     name === undefined
       ? answer[0]
-      : (answer.find(({ member }) => nameOf(member) === name) ?? answer.find(({ member }) => member === null));
+      : (answer.find((row) => memberNameOf(row) === name) ?? answer.find(({ member }) => member === null));
   // The fences of one process change stage together, so a failure of any of them counts as a failure for this member.
-  const failed = [own ?? [], answer]
-    .flat()
-    .map((row) => sayFence(who, row, goal))
-    .find(({ isOk }) => !isOk);
+  const ownFirst = own === undefined ? answer : [own, ...answer];
+  const failed = ownFirst.map((row) => sayFence(who, row, goal)).find(({ isOk }) => !isOk);
   if (failed !== undefined) return failed;
   if (own !== undefined) return sayFence(who, own, goal);
   return { isOk: isGone, text: `${who}: the fence at that address belongs to another member` };
 }
 
-function sayFence(who: string, row: Fields, { stages }: Goal): Said {
+function sayFence(who: string, row: FenceResult, { stages }: Criteria): ResultLine {
   const { from, stage, error } = row;
   if (isStarting(row))
     return { isOk: true, text: `${who}: its app has not gossiped yet; the fence will start at the ring's stage` };
-  if (error !== undefined) return { isOk: false, text: `${who}: ${textOf(error)}`, isRefusedStep: true };
-  if (!stages.includes(stage)) return { isOk: false, text: `${who}: it reports stage ${textOf(stage) ?? 'none'}` };
+  if (error !== undefined) return { isOk: false, text: `${who}: ${error}`, isRefusedStep: true };
+  if (!stages.includes(stage)) return { isOk: false, text: `${who}: it reports stage ${stage}` };
   return { isOk: true, text: from === stage ? `${who}: already at ${stage}` : `${who}: ${from} -> ${stage}` };
 }

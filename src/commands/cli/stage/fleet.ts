@@ -4,32 +4,22 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Refusal } from '../../../base/terminal/print.ts';
 import { type Text, toned } from '../../../base/terminal/text.ts';
 import { highestOrder, orderAfter, type StepOrder } from '../../../control/adoption/manual-step.ts';
-import { STAGES, type Stage } from '../../../core/policy/stage.ts';
+import { STAGE_INDEX, STAGES, type Stage } from '../../../core/policy/stage.ts';
 import { shellWord } from '../../../core/protocol/codec/text.ts';
 import { hasToken, isWrongToken } from '../../../report/admin/auth.ts';
-import {
-  type AdminCall,
-  AdminRefusal,
-  adminAt,
-  askEach,
-  callAdmin,
-  type Fields,
-  fieldsOf,
-  listOf,
-  textOf,
-  whyUnanswered,
-} from '../client/admin.ts';
+import { type AdminCall, AdminRefusal, adminAt, askEach, callAdmin, whyUnanswered } from '../client/admin.ts';
 import type { GatewayAt } from '../client/other-gateways.ts';
+import { readFenceResults } from '../client/stage-results.ts';
 import { type CheckedStep, isStarting } from './checked-step.ts';
-import { type Fleet, type FleetFlags, fleetOf, LIST_MS, lastOrderIn, type Member, membersAt } from './fleet-members.ts';
+import { type FleetFlags, type FleetMember, type FleetRing, fleetOf, LIST_MS, membersAt } from './fleet-members.ts';
 import {
-  type Answer,
+  type Criteria,
+  type FleetReplies,
   finish,
-  type Goal,
   linesOf,
-  type Round,
+  type ResultLine,
   rowsOf,
-  type Said,
+  type StageReply,
   sayMember,
   sayRound,
   unguarded,
@@ -80,7 +70,7 @@ export async function openFleet(flags: FleetFlags, timeMs: number = OPEN_MS): Pr
   const fleet = await fleetOf(flags);
   // Quarantined members are contacted too, because quarantine may have mistaken one of the ring's own members for a
   // foreign one.
-  const goal: Goal = {
+  const goal: Criteria = {
     stages: OPEN_STAGES,
     needsGateways: false,
     mayBeSilent: ({ isGone }) => isGone,
@@ -104,14 +94,14 @@ export async function openFleet(flags: FleetFlags, timeMs: number = OPEN_MS): Pr
  * Asks all fences of the ring whether they can change to `stage`, and then changes them all. Rejects with a CliError
  * that lists the fences that refused or did not respond.
  */
-export async function stepFleet(stage: string, flags: FleetFlags, timeMs: number = STEP_MS): Promise<number> {
+export async function stepFleet(stage: Stage, flags: FleetFlags, timeMs: number = STEP_MS): Promise<number> {
   const { refusal, take } = await checkFleet(stage, flags, timeMs);
   if (refusal !== undefined) throw refusal;
   return take();
 }
 
 /** Checks whether all fences of the ring would agree to change to `stage`. */
-export async function checkFleet(stage: string, flags: FleetFlags, timeMs: number = STEP_MS): Promise<CheckedStep> {
+export async function checkFleet(stage: Stage, flags: FleetFlags, timeMs: number = STEP_MS): Promise<CheckedStep> {
   const fleet = await fleetOf(flags);
   const { force = false } = flags;
   const ring =
@@ -119,7 +109,7 @@ export async function checkFleet(stage: string, flags: FleetFlags, timeMs: numbe
       ? ''
       : ` --ring ${shellWord(fleet.ring)}   # in the gateway's pod on each member's node`;
   const there = toned('command', `ringfence stage ${stage}${force ? ' --force' : ''}${ring}`);
-  const goal: Goal = {
+  const goal: Criteria = {
     stages: stage === 'observe' ? OPEN_STAGES : [stage],
     needsGateways: true,
     mayBeSilent: ({ isExpected }) => !isExpected,
@@ -135,18 +125,19 @@ export async function checkFleet(stage: string, flags: FleetFlags, timeMs: numbe
   // command. So a forced change to a lower stage must not require a response from every member.
   const excused = force && goesDown(stage, checked) && { needsGateways: false, mayBeSilent: () => true };
   const results = sayRound(flags, fleet, { ...goal, ...excused, stages: STAGES }, checked);
+  const fences = [...checked.answers.values()].flatMap(rowsOf);
   const take = async (): Promise<number> => {
     const untilMs = performance.now() + timeMs;
     const answers = new Map(checked.answers);
     // The sequence number came from the first process that was contacted, but other processes may have seen more stage
     // commands. So raise the number above the highest that any process reported. Keep this command's original
     // timestamp, because a late response may report a command that was issued after this one.
-    const known = highestOrder([...answers.values()].flatMap(rowsOf).map(lastOrderIn));
+    const known = highestOrder(fences.map(({ lastOrder }) => lastOrder));
     const callAt = callsOf(flags, body, { sequence: orderAfter(known, proposed).sequence, atMs: proposed.atMs });
     const ready = [...answers.keys()].filter((admin) => rowsOf(answers.get(admin)).length > 0);
     await askEach(ready, async (admin) => void answers.set(admin, await insist(callAt(admin), untilMs)));
     // A member that responded to the check has a fence, so it must also respond now.
-    const mayBeSilent = (member: Member) =>
+    const mayBeSilent = (member: FleetMember) =>
       goal.mayBeSilent(member) && !ready.includes(adminAt(member.address, fleet.admin));
     const round = { ...checked, answers };
     const said = [
@@ -161,7 +152,6 @@ export async function checkFleet(stage: string, flags: FleetFlags, timeMs: numbe
       ...restartWarnings(moved),
     ]);
   };
-  const fences = [...checked.answers.values()].flatMap(rowsOf);
   return { fences, reasons: linesOf(results, false), refusal: refusalOf(stage, results, there), take };
 }
 
@@ -172,15 +162,15 @@ export async function checkFleet(stage: string, flags: FleetFlags, timeMs: numbe
  */
 async function changeNewcomers(
   flags: FleetFlags,
-  fleet: Fleet,
-  goal: Goal,
-  round: Round,
+  fleet: FleetRing,
+  goal: Criteria,
+  round: FleetReplies,
   callAt: (admin: string) => AdminCall,
-): Promise<readonly Said[]> {
+): Promise<readonly ResultLine[]> {
   // If the first process failed, the command reports that already.
   if (rowsOf(round.answers.get(fleet.admin)).length === 0) return [];
   const untilMs = performance.now() + NEWCOMERS_MS;
-  let members: readonly Member[];
+  let members: readonly FleetMember[];
   try {
     ({ members } = await membersAt(flags, fleet, NEWCOMERS_MS));
   } catch (error) {
@@ -190,7 +180,7 @@ async function changeNewcomers(
   const newcomers = unguarded({ ...fleet, members }, round).filter(
     (member) => !known.has(member.address) && !goal.isForeign(member),
   );
-  const said: Said[] = [];
+  const said: ResultLine[] = [];
   await askEach(newcomers, async (member) => {
     const answer = await insist(callAt(adminAt(member.address, fleet.admin)), untilMs);
     // A new pod can be listed before it gossips, and before its fence starts.
@@ -200,7 +190,7 @@ async function changeNewcomers(
   return said;
 }
 
-function refusalOf(stage: string, results: readonly Said[], there: Text): Refusal | undefined {
+function refusalOf(stage: string, results: readonly ResultLine[], there: Text): Refusal | undefined {
   const refusals = linesOf(results, false);
   if (refusals.length === 0) return undefined;
   const haveAllAnswered = results.every(({ isOk, isRefusedStep }) => isOk || isRefusedStep);
@@ -214,16 +204,16 @@ function refusalOf(stage: string, results: readonly Said[], there: Text): Refusa
 }
 
 /** Whether every fence that answered the check is already at `stage` or above it. */
-function goesDown(stage: string, { answers }: Round): boolean {
-  const below: readonly unknown[] = STAGES.slice(0, STAGES.indexOf(stage as Stage));
-  return [...answers.values()].flatMap(rowsOf).every((row) => isStarting(row) || !below.includes(row['from']));
+function goesDown(stage: Stage, { answers }: FleetReplies): boolean {
+  const atOrAbove = STAGES.slice(STAGE_INDEX[stage]);
+  return [...answers.values()].flatMap(rowsOf).every((row) => isStarting(row) || atOrAbove.includes(row.from));
 }
 
 /**
  * Throws if the ring has other fences and the command has no write token. Without a token the command could change only
  * the local fence, which would cut that fence's member off from the others.
  */
-function needToken({ token }: FleetFlags, { members }: Fleet, goal: Goal, there: Text): void {
+function needToken({ token }: FleetFlags, { members }: FleetRing, goal: Criteria, there: Text): void {
   const others = members.filter((member) => !goal.isForeign(member));
   if (hasToken(token) || others.length === 0) return;
   const why =
@@ -236,7 +226,7 @@ function needToken({ token }: FleetFlags, { members }: Fleet, goal: Goal, there:
 }
 
 /** Returns the sequence number and timestamp for a new `ringfence stage --fleet` command. */
-function newOrder({ lastOrder }: Fleet): StepOrder {
+function newOrder({ lastOrder }: FleetRing): StepOrder {
   return orderAfter(highestOrder([lastOrder]), { atMs: Date.now() });
 }
 
@@ -252,12 +242,12 @@ function callsOf(flags: FleetFlags, body: object, { sequence, atMs }: StepOrder)
  * member's address, on the same port as `--admin`.
  */
 async function askFleet(
-  fleet: Fleet,
-  goal: Goal,
-  askAt: (admin: string) => Promise<Answer>,
+  fleet: FleetRing,
+  goal: Criteria,
+  askAt: (admin: string) => Promise<StageReply>,
   gatewaysFirstMs: number,
-): Promise<Round> {
-  const answers = new Map<string, Answer>();
+): Promise<FleetReplies> {
+  const answers = new Map<string, StageReply>();
   const asked = new Set<string>();
   const visit = async (admin: string | undefined) => {
     if (admin === undefined || asked.has(admin)) return;
@@ -269,8 +259,8 @@ async function askFleet(
     gateways.push(...found.filter(({ admin }) => admin !== undefined && !asked.has(admin)));
     return askEach(found, ({ admin }) => visit(admin));
   };
-  const { told, listed } = fleet.gateways ?? {};
-  const first = Promise.all([visit(fleet.admin), visitGateways(told), listed?.then(visitGateways)]);
+  const { reported, listed } = fleet.gateways ?? {};
+  const first = Promise.all([visit(fleet.admin), visitGateways(reported), listed?.then(visitGateways)]);
   if (fleet.gateways !== undefined) await Promise.race([first, sleep(gatewaysFirstMs, undefined, { ref: false })]);
   const rest = unguarded(fleet, { answers, gateways }).filter((member) => !goal.isForeign(member));
   await Promise.all([first, askEach(rest, ({ address }) => visit(adminAt(address, fleet.admin)))]);
@@ -278,15 +268,14 @@ async function askFleet(
 }
 
 /** Never rejects. */
-async function ask(call: AdminCall): Promise<Answer> {
+async function ask(call: AdminCall): Promise<StageReply> {
   try {
-    const { fences } = fieldsOf(await callAdmin(call));
-    if (Array.isArray(fences)) return listOf(fences).map(fieldsOf);
-    return { why: 'the process at that address is not a fence', isRefusal: false };
+    const results = readFenceResults(await callAdmin(call));
+    return results ?? { why: 'the process at that address is not a fence', isRefusal: false };
   } catch (error) {
     const why = whyUnanswered(error);
     const isRefusal = error instanceof AdminRefusal;
-    return { why: `${why}${isRefusal ? versionHint(fieldsOf(error.answer), call) : ''}`, isRefusal };
+    return { why: `${why}${isRefusal ? versionHint(error, call) : ''}`, isRefusal };
   }
 }
 
@@ -294,16 +283,16 @@ async function ask(call: AdminCall): Promise<Answer> {
  * Returns a hint if the error suggests that the fence runs an older Ringfence release. Such a fence mistakes a
  * signature for a wrong token, or rejects the `check` key in the request body.
  */
-function versionHint(answer: Fields, { signs }: AdminCall): string {
+function versionHint({ answer, reason }: AdminRefusal, { signs }: AdminCall): string {
   if (isWrongToken(answer) && signs) return ', or the fence is too old to support --fleet';
-  return textOf(answer['error'])?.startsWith('the body may hold')
+  return reason?.startsWith('the body may hold')
     ? ' (that fence is too old to check a stage change: upgrade it, or change one fence at a time)'
     : '';
 }
 
 /** Retries the request until the fences at that address give a final response, or time runs out. Never rejects. */
-async function insist(call: AdminCall, untilMs: number): Promise<Answer> {
-  let answer: Answer = { why: 'timed out before it was contacted', isRefusal: false };
+async function insist(call: AdminCall, untilMs: number): Promise<StageReply> {
+  let answer: StageReply = { why: 'timed out before it was contacted', isRefusal: false };
   for (let leftMs = untilMs - performance.now(); leftMs > 0; leftMs = untilMs - performance.now()) {
     const next = await ask({ ...call, timeoutMs: leftMs });
     // The last attempt may have failed only because time ran out. If an earlier attempt got a refusal, return that
@@ -312,7 +301,7 @@ async function insist(call: AdminCall, untilMs: number): Promise<Answer> {
     answer = next;
     // Retry if a refusal may be temporary. Another stage change may be in progress. Or the fence may have learned
     // something new about the members since the command asked whether the change is safe.
-    if (!answer.some((row) => row['final'] === false && !isStarting(row))) break;
+    if (!answer.some((row) => row.final === false && !isStarting(row))) break;
     await sleep(AGAIN_MS);
   }
   return answer;

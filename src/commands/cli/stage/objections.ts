@@ -2,14 +2,18 @@
 
 import type { Block } from '../../../base/terminal/layout.ts';
 import type { ObjectionCode } from '../../../control/adoption/readiness/readiness.ts';
-import { againstLines, type Fields, fieldsOf, listOf } from '../client/admin.ts';
+import type { StageObstacles } from '../../../control/api/stage-change.ts';
+import type { ShownObjection } from '../../../control/api/steps.ts';
+import { obstacleText } from '../client/obstacles.ts';
 import { type RemarkKind, remark } from './remark.ts';
 
 /** The output lists this many objections, and only counts the rest. */
 const LINES_MAX = 20;
 
+type Objections = Pick<StageObstacles, 'cuts' | 'unknown'>;
+
 /** `rows` are the results from /api/v1/stage of the fences that refused the change. */
-export function reasonsForRefusal(rows: readonly Fields[]): readonly Block[] {
+export function reasonsForRefusal(rows: readonly Objections[]): readonly Block[] {
   const lines = new Map<string, Block>();
   for (const objection of objectionsIn(rows)) {
     // The figures in the text differ between fences, so the text is not part of the key.
@@ -23,11 +27,11 @@ export function reasonsForRefusal(rows: readonly Fields[]): readonly Block[] {
  * Says what a forced change did, with one line for each affected member. `rows` are the results of the fences that
  * changed their stage. Objections with the code `outdated` are left out.
  */
-export function effectsOfChange(rows: readonly Fields[], outdated?: ObjectionCode): readonly Block[] {
+export function effectsOfChange(rows: readonly Objections[], outdated?: ObjectionCode): readonly Block[] {
   const lines = new Map<string, Block>();
   for (const objection of objectionsIn(rows)) {
     const { code, name, address, port, cuts } = objection;
-    const isAboutMember = typeof address === 'string';
+    const isAboutMember = address !== null;
     const key = JSON.stringify(isAboutMember ? [name, address, port] : code);
     if (lines.has(key) || (outdated !== undefined && code === outdated)) continue;
     const doubt = isAboutMember ? 'may cut off' : 'skipped check';
@@ -37,15 +41,14 @@ export function effectsOfChange(rows: readonly Fields[], outdated?: ObjectionCod
 }
 
 /** The objections that are known to cut off a member come first. */
-function objectionsIn(rows: readonly Fields[]): readonly Fields[] {
-  const under = (key: string, cuts: boolean): Fields[] =>
-    rows.flatMap((row) => listOf(row[key])).map((objection) => ({ ...fieldsOf(objection), cuts }));
-  return [...under('cuts', true), ...under('unknown', false)];
+function objectionsIn(rows: readonly Objections[]): readonly ShownObjection[] {
+  const cutting = rows.flatMap(({ cuts }) => cuts).map((objection) => ({ ...objection, cuts: true }));
+  const unknown = rows.flatMap(({ unknown }) => unknown).map((objection) => ({ ...objection, cuts: false }));
+  return [...cutting, ...unknown];
 }
 
-function lineOf(kind: RemarkKind, objection: Fields): Block {
-  const [line] = againstLines([objection]);
-  return remark(kind, line?.text ?? '');
+function lineOf(kind: RemarkKind, objection: ShownObjection): Block {
+  return remark(kind, obstacleText(objection));
 }
 
 function bounded(lines: readonly Block[]): readonly Block[] {

@@ -1,7 +1,9 @@
 /** Formats the remarks that follow the result of `ringfence stage`. */
+
+import { oneLine } from '../../../base/process/exit.ts';
 import { type Block, paragraph } from '../../../base/terminal/layout.ts';
 import { toned } from '../../../base/terminal/text.ts';
-import { type Fields, textOf } from '../client/admin.ts';
+import type { FenceResult } from '../../../control/api/stage-change.ts';
 
 const TONES = {
   'cuts off': 'bad',
@@ -20,6 +22,7 @@ export function remark(kind: RemarkKind, text: string): Block {
 }
 
 /** Returns warnings that restarting these fences would undo the stage change. There is one warning per cause. */
-export function restartWarnings(fences: readonly Fields[]): readonly Block[] {
-  return [...new Set(fences.flatMap(({ restart }) => textOf(restart) ?? []))].map((text) => remark('warning', text));
+export function restartWarnings(fences: readonly Pick<FenceResult, 'restart'>[]): readonly Block[] {
+  const causes = new Set(fences.flatMap(({ restart }) => restart ?? []));
+  return [...causes].map((text) => remark('warning', oneLine(text)));
 }

@@ -2,24 +2,25 @@
  * Each fence checks a stage change as if it were the only one to change. If one command changes several fences, it
  * also resolves the objections that were due to their earlier stages. No I/O.
  */
-import { STAGES, type Stage } from '../../../core/policy/stage.ts';
-import { type Fields, fieldsOf, listOf } from '../client/admin.ts';
+
+import type { FenceResult } from '../../../control/api/stage-change.ts';
+import type { ShownObjection } from '../../../control/api/steps.ts';
+import type { Stage } from '../../../core/policy/stage.ts';
+import { isBelow } from '../../../core/policy/stage.ts';
 
 /** `rows` are the results from /api/v1/stage of the fences that accepted the change. */
-export function withoutResolvedObjections(rows: readonly Fields[]): Fields[] {
-  const byMember = new Map(rows.filter(({ member }) => typeof member === 'string').map((row) => [row['member'], row]));
-  const remaining = (objections: unknown) =>
-    listOf(objections).filter((objection) => {
-      const { code, name } = fieldsOf(objection);
-      const change = byMember.get(name);
-      return change === undefined || !resolves(change, code);
-    });
-  return rows.map((row) => ({ ...row, cuts: remaining(row['cuts']), unknown: remaining(row['unknown']) }));
+export function withoutResolvedObjections(rows: readonly FenceResult[]): FenceResult[] {
+  const byMember = new Map(rows.filter(({ member }) => member !== null).map((row) => [row.member, row]));
+  const remains = ({ code, name }: ShownObjection): boolean => {
+    const change = byMember.get(name);
+    return change === undefined || !resolves(change, code);
+  };
+  return rows.map((row) => ({ ...row, cuts: row.cuts.filter(remains), unknown: row.unknown.filter(remains) }));
 }
 
 /** Whether the stage change of a member's own fence resolves an objection about that member. */
-function resolves({ from, stage: to }: Fields, code: unknown): boolean {
-  const reaches = (stage: Stage) => indexOf(from) < indexOf(stage) && indexOf(to) >= indexOf(stage);
+function resolves({ from, stage: to }: FenceResult, code: string): boolean {
+  const reaches = (stage: Stage): boolean => isBelow(from, stage) && !isBelow(to, stage);
   switch (code) {
     case 'fence_behind':
     case 'fence_ahead':
@@ -34,8 +35,4 @@ function resolves({ from, stage: to }: Fields, code: unknown): boolean {
     default:
       return false;
   }
-}
-
-function indexOf(stage: unknown): number {
-  return (STAGES as readonly unknown[]).indexOf(stage);
 }

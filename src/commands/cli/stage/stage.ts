@@ -4,20 +4,15 @@ import { CliError, EXIT, oneLine } from '../../../base/process/exit.ts';
 import type { Block } from '../../../base/terminal/layout.ts';
 import { print, Refusal } from '../../../base/terminal/print.ts';
 import { toned } from '../../../base/terminal/text.ts';
-import { ADOPTION_PATH } from '../../../control/probe/fleet.ts';
+import { isComplete, readResponse } from '../../../control/api/read.ts';
+import { fenceChangeSchema, type StageObstacles, stageRefusalSchema } from '../../../control/api/stage-change.ts';
 import { STAGES, type Stage } from '../../../core/policy/stage.ts';
 import { parseDuration } from '../../../inputs/config/units.ts';
 import type { WriteToken } from '../../../report/admin/auth.ts';
-import {
-  AdminRefusal,
-  adoptionFences,
-  callAdmin,
-  fieldsOf,
-  listOf,
-  noSuchFence,
-  noSuchRing,
-  textOf,
-} from '../client/admin.ts';
+import type { AdminCall } from '../client/admin.ts';
+import { AdminRefusal, callAdmin, noSuchFence, noSuchRing } from '../client/admin.ts';
+import { askBriefAdoption, invalidAdoption } from '../client/adoption.ts';
+import { readFenceResults } from '../client/stage-results.ts';
 import { type CheckedStep, type CheckStep, isStarting } from './checked-step.ts';
 import { dryRun } from './dry-run.ts';
 import { checkFleet, openFleet, stepFleet } from './fleet.ts';
@@ -71,13 +66,13 @@ async function checkHere(stage: Stage, flags: StageFlags): Promise<CheckedStep> 
   const { admin, token, fence: only, force = false } = flags;
   const body = { label: await ringKeyAt(flags), stage, force, check: true };
   const answer = await callAdmin({ admin, token, path: '/api/v1/stage', timeoutMs: RING_TIME_MS, body });
-  const fences = listOf(fieldsOf(answer)['fences'])
-    .map(fieldsOf)
-    .filter(({ fence }) => only === undefined || flags.ring !== undefined || fence === only);
+  const results = readFenceResults(answer);
+  if (results === undefined) throw invalidResponse();
+  const fences = results.filter(({ fence }) => only === undefined || flags.ring !== undefined || fence === only);
   // A starting fence has no stage yet, and adopts the other fences' stage once its app gossips. A refusal from a
   // starting fence therefore counts only if all fences are starting.
-  const refused = fences.filter((row) => row['error'] !== undefined && (!isStarting(row) || fences.every(isStarting)));
-  const reasons = refused.map(({ fence, error }) => `${textOf(fence)}: ${textOf(error)}`);
+  const refused = fences.filter((row) => row.error !== undefined && (!isStarting(row) || fences.every(isStarting)));
+  const reasons = refused.map(({ fence, error = '' }) => `${fence}: ${oneLine(error)}`);
   const refusal = reasons.length === 0 ? undefined : new Refusal([toned('bad', `ringfence: ${reasons[0]}`)]);
   return { fences, reasons, refusal, take: () => stepHere(stage, flags) };
 }
@@ -88,18 +83,22 @@ async function stepHere(stage: Stage, flags: StageFlags): Promise<number> {
   const whom = flags.ring === undefined ? { fence: only } : { label: await ringKeyAt(flags) };
   const call = { admin, token, path: '/api/v1/stage', timeoutMs: RING_TIME_MS };
   const answer = await ask({ ...call, body: { stage, force, ...whom } });
-  const { fences } = fieldsOf(answer);
-  if (Array.isArray(fences)) return sayRing(stage, listOf(fences).map(fieldsOf));
-  const { fence, from, stage: now, cuts, unknown, againstTotal, notes } = fieldsOf(answer);
-  const [name, before, to] = [fence, from, now].map((part) => oneLine(String(part)));
+  const results = readFenceResults(answer);
+  if (results !== undefined) return sayRing(stage, results);
+  const change = readResponse(fenceChangeSchema, answer);
+  if (change === undefined) throw invalidResponse();
+  const { fence, from, stage: to } = change;
   print([
-    before === to ? `${name}: already at ${to}` : toned('good', `${name}: ${before} -> ${to}`),
-    ...effectsOfChange([{ cuts, unknown }]),
-    ...unlisted(cuts, unknown, againstTotal),
-    ...noted(notes),
-    ...restartWarnings([fieldsOf(answer)]),
+    from === to ? `${fence}: already at ${to}` : toned('good', `${fence}: ${from} -> ${to}`),
+    ...effectsOfChange([change]),
+    ...furtherRemarks(change),
+    ...restartWarnings([change]),
   ]);
   return EXIT.ok;
+}
+
+function invalidResponse(): CliError {
+  return new CliError(EXIT.failure, ['ringfence: the response to /api/v1/stage did not come from a fence']);
 }
 
 /** The timeout of a stage request. It is long because each fence of the ring first queries all the others. */
@@ -110,7 +109,8 @@ const RING_TIME_MS = 30_000;
  * exactly one ring.
  */
 async function ringKeyAt({ admin, token, ring, fence }: StageFlags): Promise<string> {
-  const fences = adoptionFences(await callAdmin({ admin, path: ADOPTION_PATH, token }), undefined) ?? [];
+  const { fences } = await askBriefAdoption({ admin, token });
+  if (!isComplete(fences)) throw invalidAdoption();
   const rings = fences.map(({ cluster }) => cluster);
   const [found, ...others] = fences.filter(({ cluster, name }) =>
     ring === undefined ? fence === undefined || name === fence : cluster === ring,
@@ -119,45 +119,38 @@ async function ringKeyAt({ admin, token, ring, fence }: StageFlags): Promise<str
   if (found === undefined && fence !== undefined)
     throw noSuchFence(
       fence,
-      fences.map(({ name }) => String(name)),
+      fences.map(({ name }) => name),
     );
   if (found === undefined) throw new CliError(EXIT.failure, ['ringfence: this process has no fence yet']);
-  if (others.every(({ cluster }) => cluster === found['cluster'])) return keyOf(found);
+  if (others.every(({ cluster }) => cluster === found.cluster)) return keyOf(found);
   const names = [...new Set(rings)].join(', ');
   throw new CliError(EXIT.failure, [
     oneLine(`ringfence: this process has several rings; choose one with --ring: ${names}`),
   ]);
 }
 
-async function ask(call: Parameters<typeof callAdmin>[0]): Promise<unknown> {
+async function ask(call: AdminCall): Promise<unknown> {
   try {
     return await callAdmin(call);
   } catch (error) {
     if (!(error instanceof AdminRefusal)) throw error;
-    const { against, unknown, againstTotal, notes } = fieldsOf(error.answer);
-    const lines = [
-      toned('bad', error.message),
-      ...reasonsForRefusal([{ cuts: against, unknown }]),
-      ...unlisted(against, unknown, againstTotal),
-      ...noted(notes),
-    ];
-    throw new Refusal(lines, { cause: error });
+    throw new Refusal([toned('bad', error.message), ...refusalDetails(error)], { cause: error });
   }
 }
 
-/** Counts the objections that the response omits. */
-function unlisted(cuts: unknown, unknown: unknown, total: unknown): Block[] {
-  const more = typeof total === 'number' ? total - listOf(cuts).length - listOf(unknown).length : 0;
-  return more > 0 ? [`  the fence did not list ${more} more`] : [];
+function refusalDetails({ answer }: AdminRefusal): Block[] {
+  const refusal = readResponse(stageRefusalSchema, answer);
+  if (refusal === undefined) return [];
+  const obstacles = { ...refusal, cuts: refusal.against };
+  return [...reasonsForRefusal([obstacles]), ...furtherRemarks(obstacles)];
 }
 
 /**
- * Formats the notes that do not block a stage change. For example, a note may say that the change cuts off foreign
- * members.
+ * Counts the objections that the response omits, and formats the notes that do not block the stage change. For example,
+ * a note may say that the change cuts off foreign members.
  */
-function noted(notes: unknown): Block[] {
-  return listOf(notes).flatMap((note) => {
-    const text = textOf(note);
-    return text === undefined ? [] : [remark('note', text)];
-  });
+function furtherRemarks({ cuts, unknown, againstTotal, notes = [] }: StageObstacles): Block[] {
+  const more = againstTotal - cuts.length - unknown.length;
+  const noteLines = notes.map((note) => remark('note', oneLine(note)));
+  return more > 0 ? [`  the fence did not list ${more} more`, ...noteLines] : noteLines;
 }

@@ -10,7 +10,6 @@ import { stageAbove, stageBelow } from '../../../control/adoption/stage-guard.ts
 import { highestOf, isBelow, lowestOf, type Stage } from '../../../core/policy/stage.ts';
 import { withoutFigures } from '../../../report/findings/released.ts';
 import { type CheckedStep, type CheckStep, isStarting, stagesOf } from './checked-step.ts';
-import { lastOrderIn } from './fleet-members.ts';
 
 /** The backoff between checks. It doubles each time, because each check makes every fence query all other members. */
 const PAUSE_MS = { first: 1_000, longest: 15_000 } as const;
@@ -59,7 +58,7 @@ class StageWait {
     let step = this.#goal;
     for (;;) {
       const checked = await this.#options.check(step);
-      const isFinal = checked.fences.some((row) => row['final'] === true && !isStarting(row));
+      const isFinal = checked.fences.some((row) => row.final === true && !isStarting(row));
       // The list of fences is empty if the token is wrong, for example.
       if (checked.refusal !== undefined && (isFinal || checked.fences.length === 0)) throw checked.refusal;
       const position = positionOf(checked);
@@ -153,7 +152,7 @@ function positionOf(checked: CheckedStep): Position | undefined {
   const stages = stagesOf(checked);
   const lowest = lowestOf(stages);
   const highest = highestOf(stages);
-  const { sequence } = highestOrder(checked.fences.map(lastOrderIn));
+  const { sequence } = highestOrder(checked.fences.map(({ lastOrder }) => lastOrder));
   return lowest && highest && { lowest, highest, sequence };
 }
 

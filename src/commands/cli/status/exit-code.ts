@@ -1,4 +1,6 @@
 /** The exit code of `ringfence status --exit-code`. The numbers mean the same as those of `ringfence check`. */
+
+import { isIntact } from '../../../control/api/read.ts';
 import type { Overview, RingOverview, Verdict } from '../../../report/admin/overview/model.ts';
 import { rowOf } from '../../../report/findings/finding.ts';
 import { isBroken } from '../../../report/findings/row.ts';
@@ -17,6 +19,7 @@ export async function askExitCode(flags: StatusFlags): Promise<number> {
 /** What `--fleet` has learned from other processes. */
 interface FleetResult {
   readonly rings?: readonly RingOverview[];
+  /** Whether a fence did not respond, or a part of a response was invalid. */
   readonly isIncomplete?: boolean;
 }
 
@@ -32,10 +35,16 @@ export function exitCodeOf(overview: Overview | undefined, choice: Choice, fleet
   if (hasProblem) return STATUS_EXIT.problem;
   const isUnknown =
     rings.length === 0 ||
+    hasInvalidPart(overview) ||
     rings.some(({ verdict }) => verdict.kind === 'unsure') ||
     failing.length > 0 ||
     fleet.isIncomplete === true;
   return isUnknown ? STATUS_EXIT.unknown : STATUS_EXIT.healthy;
+}
+
+/** A part that was skipped may have held a problem. */
+export function hasInvalidPart(overview: Overview | undefined): boolean {
+  return overview !== undefined && !isIntact(overview);
 }
 
 function isProblem(verdict: Verdict): boolean {

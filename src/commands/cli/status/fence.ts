@@ -3,15 +3,19 @@
  * notes.
  */
 
+import { oneLine } from '../../../base/process/exit.ts';
 import { type Block, field } from '../../../base/terminal/layout.ts';
 import { count, type Text, type Tone, toned } from '../../../base/terminal/text.ts';
+import type { AdoptionStep } from '../../../control/api/adoption.ts';
+import type { LabelFallback, SourceStatus } from '../../../control/api/peer-parts.ts';
+import { UNREADABLE } from '../../../control/api/read.ts';
+import type { AdoptionStatus, FenceStatus } from '../../../control/api/status.ts';
 import type { RingOverview, Verdict } from '../../../report/admin/overview/model.ts';
-import type { FenceStatus } from '../../../report/admin/status.ts';
 import { isPodsSource } from '../../../report/findings/released.ts';
 import type { Level } from '../../../report/findings/row.ts';
-import { fieldsOf, listOf, textOf } from '../client/admin.ts';
 import { findingsAt, findingText } from '../client/findings.ts';
 import { handoverLines } from '../client/handover.ts';
+import { nameAndAddress } from '../client/obstacles.ts';
 import { signalFields } from '../client/signals.ts';
 import { belongingLines, readinessTone, stepLines } from './findings.ts';
 
@@ -20,7 +24,7 @@ const NAME_WIDTH = 14;
 /** Information about the fence from other API endpoints, if they responded. */
 interface Context {
   /** The next stage change, with everything that blocks it. /api/v1/status lists only the first few blockers. */
-  readonly step: unknown;
+  readonly step: AdoptionStep | undefined;
   readonly ring: RingOverview | undefined;
   /** The verdict at the top of the output. */
   readonly verdict: Verdict | undefined;
@@ -31,20 +35,20 @@ export function fenceLines(fence: FenceStatus, { step, ring, verdict }: Context)
   const noteLines = (level: Level) => findingsAt(fence, level).map((one) => row('note', findingText(one)));
   return [
     [toned('strong', `${fence.name}: ${fence.stage}`), `${ceiling}, `, stateText(fence)],
-    row('cluster', `${fence.cluster}`),
-    ...fence.notReady.map((reason) => row(fence.app.idle ? 'idle' : toned('bad', 'not ready'), `${reason}`)),
+    row('cluster', fence.cluster),
+    ...fence.notReady.map((reason) => row(fence.app.idle ? 'idle' : toned('bad', 'not ready'), reason)),
     ...belongingLines(ring, verdict, NAME_WIDTH),
     ...signalFields(ring, NAME_WIDTH, { shown: [ring?.verdict.text, ...fence.notes].join(' '), isVerbose: true }),
     ...mergeLines(fence, true),
     ...noteLines('problem'),
     ...noteLines('warning'),
     ...fence.foreignLabels.map((one) =>
-      row(toned('warn', 'foreign label'), `${one?.label} (seen ${count(Number(one?.count), 'time')})`),
+      row(toned('warn', 'foreign label'), `${one.label} (seen ${count(one.count, 'time')})`),
     ),
     ...adoptionLines(fence.adoption, step, ring),
     ...(ring === undefined ? [] : handoverLines(ring, ring.ladder.stage, NAME_WIDTH)),
     ...figureLines(fence),
-    ...holdLines(fence),
+    ...kernelFallbackLines(fence),
     ...mergeLines(fence, false),
     ...settingLines(fence),
     ...noteLines('note'),
@@ -60,8 +64,8 @@ function row(name: Text, value: Text): Block {
   return field(name, value, NAME_WIDTH);
 }
 
-function counts(record: object): string {
-  const pairs = Object.entries(record).map(([key, count]) => `${key} ${String(count)}`);
+function counts(record: Readonly<Record<string, number>>): string {
+  const pairs = Object.entries(record).map(([key, count]) => `${key} ${count}`);
   return pairs.join(', ') || 'none';
 }
 
@@ -73,7 +77,7 @@ function mergeLines({ ring }: FenceStatus, areFound: boolean): Block[] {
   if (ring === null) return [];
   const lines = (name: string, tone: Tone, { total, shown }: typeof ring.mergeAlarms) => {
     if (total > 0 !== areFound) return [];
-    const found = shown.map(({ since, text }) => row('', [toned('dim', `${since}`), ` ${text}`]));
+    const found = shown.map(({ since, text }) => row('', [toned('dim', since), ` ${text}`]));
     return [row(toned(areFound ? tone : undefined, name), `${total}`), ...found];
   };
   return [...lines('merge alarms', 'bad', ring.mergeAlarms), ...lines('merge warnings', 'warn', ring.mergeWarnings)];
@@ -81,7 +85,7 @@ function mergeLines({ ring }: FenceStatus, areFound: boolean): Block[] {
 
 function figureLines(fence: FenceStatus): Block[] {
   const { frames, streams, ring, inspectionSkipped } = fence;
-  const states = Object.entries(frames).map(([state, total]) => `${state} ${total?.pass}/${total?.reject}`);
+  const states = Object.entries(frames).map(([state, total]) => `${state} ${total.pass}/${total.reject}`);
   const lines = [
     row('traffic', `${states.join(', ')} (allowed/rejected)`),
     row('rejected', counts(fence.rejected)),
@@ -106,17 +110,17 @@ function figureLines(fence: FenceStatus): Block[] {
  * output already says this, so the row appears only once that note has expired. The second row shows how many members'
  * gossip arrives with the DSCP mark that fences set. Older Ringfence releases report neither value.
  */
-function holdLines({ away, marks }: FenceStatus): Block[] {
-  const { seconds, passed, dropped, note } = fieldsOf(away);
-  const { arriving, missing } = fieldsOf(marks);
-  const members = Number(arriving) + Number(fieldsOf(missing)['total']);
-  const frames = `the kernel fallback passed ${textOf(passed)}, dropped ${textOf(dropped)}`;
-  return [
-    ...(typeof seconds === 'number' && note === null
-      ? [row('downtime', `${Math.round(seconds)} s in the last hour; ${frames}`)]
-      : []),
-    ...(members > 0 ? [row('DSCP marks', `received from ${textOf(arriving)} of ${count(members, 'member')}`)] : []),
-  ];
+function kernelFallbackLines({ away, marks }: FenceStatus): Block[] {
+  const lines: Block[] = [];
+  if (away?.note === null) {
+    const frames = `the kernel fallback passed ${away.passed}, dropped ${away.dropped}`;
+    lines.push(row('downtime', `${Math.round(away.seconds)} s in the last hour; ${frames}`));
+  }
+  if (marks) {
+    const members = marks.arriving + marks.missing.total;
+    if (members > 0) lines.push(row('DSCP marks', `received from ${marks.arriving} of ${count(members, 'member')}`));
+  }
+  return lines;
 }
 
 function settingLines({ app, quarantine, encryption, ...fence }: FenceStatus): Block[] {
@@ -143,34 +147,41 @@ function settingLines({ app, quarantine, encryption, ...fence }: FenceStatus): B
   return lines;
 }
 
-function problemText(problem: unknown): Text {
-  return problem === null ? '' : ['; ', toned('warn', `${textOf(problem)}`)];
+function problemText(problem: string | null): Text {
+  return problem === null ? '' : ['; ', toned('warn', oneLine(problem))];
 }
 
-function adoptionLines(adoption: unknown, step: unknown, ring: RingOverview | undefined): Block[] {
-  const { origin, since, starting, auto, waitsFor, next, fallbacks, ambiguous, dns } = fieldsOf(adoption);
-  if (textOf(origin) === undefined)
-    return [row('stage details', 'not reported, because the fence runs a different version')];
-  const unknown = starting === true ? ['; ', toned('warn', 'STARTING: the stage is not known yet')] : '';
+function adoptionLines(
+  adoption: AdoptionStatus,
+  step: AdoptionStep | undefined,
+  ring: RingOverview | undefined,
+): Block[] {
+  const { origin, since, starting, auto, waitsFor, next, fallbacks, ambiguous, dns } = adoption;
+  if (origin === UNREADABLE) return [row('stage details', 'not reported, because the fence runs a different version')];
+  const unknown = starting ? ['; ', toned('warn', 'STARTING: the stage is not known yet')] : '';
   return [
-    ...listOf(fallbacks).map(fallbackLine),
+    ...fallbacks.map(fallbackLine),
     ...(next === null ? [] : nextLines(next, step, ring)),
-    ...(auto === true ? [row('auto', waitsFor === null ? 'on' : `waiting to enter ${textOf(waitsFor)}`)] : []),
-    row('since', [`${textOf(since)} (${textOf(origin)})`, unknown]),
-    ...listOf(dns).map(dnsLine),
-    ...(ambiguous === 0 ? [] : [row('ambiguous', `${textOf(ambiguous)} addresses are shared by several members`)]),
+    ...(auto ? [row('auto', waitsFor === null ? 'on' : `waiting to enter ${oneLine(waitsFor)}`)] : []),
+    row('since', [`${since} (${origin})`, unknown]),
+    ...dns.map(sourceLine),
+    ...(ambiguous > 0 ? [row('ambiguous', `${ambiguous} addresses are shared by several members`)] : []),
   ];
 }
 
 const READINESS: Readonly<Record<string, string>> = { safe: 'safe', unsafe: 'NOT SAFE', unknown: 'UNKNOWN' };
 
-function nextLines(next: unknown, step: unknown, ring: RingOverview | undefined): Block[] {
-  const { to, readiness } = fieldsOf(next);
+function nextLines(
+  next: NonNullable<AdoptionStatus['next']>,
+  step: AdoptionStep | undefined,
+  ring: RingOverview | undefined,
+): Block[] {
+  const { to, readiness } = next;
   const offered = ring?.ladder.advice.kind === 'safe' && readiness === 'safe' ? ring.ladder.next : null;
   const isDue = offered !== null && offered.to === to && !offered.auto;
   const advice = isDue ? (offered.viaGossipRing ?? offered) : undefined;
   const wait = readiness === 'unknown' ? ring?.ladder.next?.wait : undefined;
-  const verdict = `${textOf(to)} is ${READINESS[String(readiness)] ?? 'unknown'}`;
+  const verdict = `${to} is ${READINESS[readiness] ?? 'unknown'}`;
   return [
     row('next', toned(readinessTone(readiness), wait === undefined ? verdict : `${verdict} (${wait})`)),
     ...stepLines(step ?? next, NAME_WIDTH + 3),
@@ -178,18 +189,16 @@ function nextLines(next: unknown, step: unknown, ring: RingOverview | undefined)
   ];
 }
 
-function fallbackLine(entry: unknown): Block {
-  const { name, address, last } = fieldsOf(entry);
-  const who = [textOf(name), textOf(address)].filter((part) => part !== undefined).join(' ');
+function fallbackLine(peer: LabelFallback): Block {
   return row(
     toned('bad', 'NO LABEL'),
-    `${who} stopped sending the cluster label; last unlabelled gossip at ${textOf(last)}`,
+    `${nameAndAddress(peer)} stopped sending the cluster label; last unlabelled gossip at ${peer.last}`,
   );
 }
 
-function dnsLine(entry: unknown): Block {
-  const { name, lastSuccess, problem, addresses } = fieldsOf(entry);
-  const head = isPodsSource(fieldsOf(entry)) ? 'API server' : 'DNS';
-  const when = lastSuccess === null ? 'no successful lookup yet' : `last updated ${textOf(lastSuccess)}`;
-  return row(head, [`${textOf(name)}: ${textOf(addresses)} addresses, ${when}`, problemText(problem)]);
+function sourceLine(source: SourceStatus): Block {
+  const { name, lastSuccess, problem, addresses } = source;
+  const head = isPodsSource(source) ? 'API server' : 'DNS';
+  const when = lastSuccess === null ? 'no successful lookup yet' : `last updated ${lastSuccess}`;
+  return row(head, [`${oneLine(name)}: ${addresses} addresses, ${when}`, problemText(problem)]);
 }

@@ -3,14 +3,17 @@
  * obstacles to a stage change.
  */
 
+import { oneLine } from '../../../base/process/exit.ts';
 import { type Block, field, paragraph, render } from '../../../base/terminal/layout.ts';
 import { withReminder } from '../../../base/terminal/print.ts';
 import { styleOf } from '../../../base/terminal/style.ts';
 import { type Text, type Tone, toned } from '../../../base/terminal/text.ts';
+import type { AdoptionStep } from '../../../control/api/adoption.ts';
+import type { AdoptionStatus } from '../../../control/api/status.ts';
 import { isAliveOrSuspect } from '../../../core/gossip/members.ts';
 import { formatEndpoint } from '../../../core/protocol/address.ts';
 import type { RingOverview, Verdict } from '../../../report/admin/overview/model.ts';
-import { againstLines, fieldsOf, listOf, textOf } from '../client/admin.ts';
+import { obstacleText } from '../client/obstacles.ts';
 import { aliveMembersText, headOf, sentenceOf } from '../client/overview.ts';
 
 /** Prints the verdict and then the parts, with an empty line between them. */
@@ -56,7 +59,7 @@ export function isSaid(verdict: Verdict, said: Verdict | undefined): boolean {
 }
 
 /** The maximum number of foreign members to list. `--fleet --verbose` lists all of them. */
-const FOREIGNERS_MAX = 5;
+const FOREIGN_MEMBERS_MAX = 5;
 
 /**
  * Returns the ring's verdict, followed by the ring's own members and the members from other rings. The ring's verdict
@@ -67,7 +70,7 @@ export function belongingLines(ring: RingOverview | undefined, said: Verdict | u
   if (ring === undefined) return [];
   const named = ring.members.rows
     .filter((member) => member.belongs === 'foreign' && isAliveOrSuspect(member))
-    .slice(0, FOREIGNERS_MAX);
+    .slice(0, FOREIGN_MEMBERS_MAX);
   const more = ring.living.foreign - named.length;
   return [
     ...(isSaid(ring.verdict, said) ? [] : [field('verdict', sentenceOf(ring.verdict), width)]),
@@ -77,7 +80,7 @@ export function belongingLines(ring: RingOverview | undefined, said: Verdict | u
   ];
 }
 
-export function readinessTone(readiness: unknown): Tone {
+export function readinessTone(readiness: string): Tone {
   return readiness === 'safe' ? 'good' : readiness === 'unsafe' ? 'bad' : 'warn';
 }
 
@@ -93,17 +96,17 @@ export function waitSuffix(wait: string | undefined): string {
  * Formats the obstacles to a stage change (`step`). Lists the members that the change would cut off, then the members
  * for which the effect is unknown, and then any notes on the change.
  */
-export function stepLines(step: unknown, indent: number): Block[] {
-  const { against, againstTotal, notes } = fieldsOf(step);
-  const line = (head: Text, text: string) => paragraph([' '.repeat(indent), head], text);
-  const lines = againstLines(against).map(({ cuts, text }) =>
-    line(cuts ? toned('bad', 'cuts off ') : toned('warn', cuts === undefined ? 'blocks   ' : 'unknown  '), text),
-  );
-  const more = typeof againstTotal === 'number' ? againstTotal - lines.length : 0;
-  const said = listOf(notes).flatMap((note) => textOf(note) ?? []);
+export function stepLines(step: AdoptionStep | NonNullable<AdoptionStatus['next']>, indent: number): Block[] {
+  const line = (head: Text, text: string): Block => paragraph([' '.repeat(indent), head], text);
+  const lines = step.against.map((obstacle) => {
+    // /api/v1/status sends only the text of each obstacle.
+    if (typeof obstacle === 'string') return line(toned('warn', 'blocks   '), oneLine(obstacle));
+    return line(obstacle.cuts ? toned('bad', 'cuts off ') : toned('warn', 'unknown  '), obstacleText(obstacle));
+  });
+  const more = step.againstTotal - lines.length;
   return [
     ...lines,
     ...(more > 0 ? [line('', `and ${more} more`)] : []),
-    ...said.map((text) => line(toned('dim', 'note     '), text)),
+    ...step.notes.map((note) => line(toned('dim', 'note     '), oneLine(note))),
   ];
 }

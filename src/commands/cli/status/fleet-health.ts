@@ -4,38 +4,25 @@
  */
 
 import { oneLine } from '../../../base/process/exit.ts';
-import type { ReportedSignal } from '../../../control/telemetry/gateway-state.ts';
+import type { AdoptionFence } from '../../../control/api/adoption.ts';
+import { type BriefHandoverFacts, briefOverviewSchema } from '../../../control/api/overview.ts';
+import { isIntact, readResponse } from '../../../control/api/read.ts';
+import type { ReportedSignal } from '../../../control/api/summaries.ts';
 import type { Overview, RingOverview, Verdict } from '../../../report/admin/overview/model.ts';
 import { overallVerdict } from '../../../report/admin/overview/verdict.ts';
 import { verdictKindOf, worstFirst } from '../../../report/findings/finding.ts';
 import { combineSignals } from '../../../report/findings/signals/signal.ts';
 import { sentences } from '../../../report/findings/words.ts';
-import {
-  handoverWithoutLeader,
-  type PeerFacts,
-  peerFactsSchema,
-  processFactsSchema,
-} from '../../../report/handover/without-leader.ts';
+import { handoverWithoutLeader } from '../../../report/handover/without-leader.ts';
 import { needsAttention } from '../../../report/page/signal-text.ts';
-import {
-  AdminRefusal,
-  adminAt,
-  askEach,
-  callAdmin,
-  type Fields,
-  fieldsOf,
-  listOf,
-  textOf,
-  whyUnanswered,
-} from '../client/admin.ts';
-import { isAnswer } from '../client/overview.ts';
+import { AdminRefusal, adminAt, askEach, callAdmin, whyUnanswered } from '../client/admin.ts';
+import { memberNameOf } from '../client/adoption.ts';
 import { signalsOf } from '../client/signals.ts';
-import { nameOf } from '../stage/fleet-members.ts';
 
 const TIMEOUT_MS = 3_000;
 
 /** Another process that may run fences of the ring. */
-export interface Peer {
+export interface FleetPeer {
   readonly name: string;
   readonly admin: string;
   /** The member's address. Unset for a gateway. */
@@ -55,13 +42,13 @@ interface PeerReport {
   readonly verdict: Verdict;
   readonly signals: readonly ReportedSignal[];
   readonly address: string | undefined;
-  readonly handoverFacts: PeerFacts | undefined;
+  readonly handoverFacts: BriefHandoverFacts | undefined;
 }
 
 /** `fences` are the chosen fences of the sidecar or host at `admin`, from /api/v1/adoption. */
 export async function overviewOfFleet(
   overview: Overview,
-  fences: readonly Fields[],
+  fences: readonly AdoptionFence[],
   admin: string,
 ): Promise<FleetHealth<Overview>> {
   const all = await Promise.all(
@@ -77,7 +64,7 @@ export async function overviewOfFleet(
   return { combined: { ...overview, rings, verdict }, missing: all.flatMap(({ missing }) => missing) };
 }
 
-export async function ringOfFleet(ring: RingOverview, peers: readonly Peer[]): Promise<FleetHealth<RingOverview>> {
+export async function ringOfFleet(ring: RingOverview, peers: readonly FleetPeer[]): Promise<FleetHealth<RingOverview>> {
   const reports: PeerReport[] = [];
   const missing: string[] = [];
   await askEach(peers, async (peer) => {
@@ -97,12 +84,14 @@ export async function ringOfFleet(ring: RingOverview, peers: readonly Peer[]): P
 }
 
 function handoverOfFleet(ring: RingOverview, reports: readonly PeerReport[]): RingOverview['labelHandover'] {
-  const local = processFactsSchema.safeParse(ring.handoverFacts).data;
-  const peers = new Map<string, PeerFacts>();
+  const local = ring.handoverFacts;
+  if (local === undefined || !isIntact(local)) return undefined;
+  const peers = new Map<string, BriefHandoverFacts>();
   for (const { address, handoverFacts } of reports) {
-    if (address !== undefined && handoverFacts !== undefined) peers.set(address, handoverFacts);
+    if (address !== undefined && handoverFacts !== undefined && isIntact(handoverFacts))
+      peers.set(address, handoverFacts);
   }
-  return local && handoverWithoutLeader(ring, local, peers);
+  return handoverWithoutLeader(ring, local, peers);
 }
 
 /** `reports` must be sorted, worst first. A fence that merely knows less than this one does not change the verdict. */
@@ -115,35 +104,30 @@ function worstVerdict(own: Verdict, reports: readonly PeerReport[]): Verdict {
 }
 
 /** Returns nothing if the process has no fence in the ring, as after its address was reused. */
-async function askPeer({ name, admin, address }: Peer, ring: string): Promise<PeerReport[]> {
+async function askPeer({ name, admin, address }: FleetPeer, ring: string): Promise<PeerReport[]> {
   // The token is not sent, because the address comes from gossip.
   const answer = await callAdmin({ admin, path: '/api/v1/overview?brief=true', timeoutMs: TIMEOUT_MS });
-  return listOf(fieldsOf(answer)['rings'])
-    .map(fieldsOf)
-    .filter(({ id, verdict }) => id === ring && isAnswer(verdict))
-    .map((found) => {
-      const verdict = found['verdict'] as Verdict;
-      return {
-        name,
-        address,
-        verdict: { ...verdict, kind: verdictKindOf(verdict.kind) },
-        signals: signalsOf(found),
-        handoverFacts: peerFactsSchema.safeParse(found['handoverFacts']).data,
-      };
-    });
+  const { rings = [] } = readResponse(briefOverviewSchema, answer) ?? {};
+  return rings
+    .filter(({ id }) => id === ring)
+    .map(({ verdict, signals = [], handoverFacts }) => ({
+      name,
+      address,
+      verdict: { ...verdict, kind: verdictKindOf(verdict.kind) },
+      signals,
+      handoverFacts,
+    }));
 }
 
 /** Returns the members whose fences run in other processes, assuming that those use the same port as `admin`. */
-function peersOf(fences: readonly Fields[], admin: string): Peer[] {
-  const local = new Set(fences.map(({ member }) => nameOf(member)));
-  const peers = new Map<string, Peer>();
-  for (const member of fences.flatMap(({ members }) => listOf(members).map(fieldsOf))) {
-    const { address, state, inDns, belongs } = member;
-    const name = textOf(member['name']);
-    if (typeof address !== 'string' || belongs === 'foreign' || (name !== undefined && local.has(name))) continue;
-    const { outcome } = fieldsOf(member['fence']);
+function peersOf(fences: readonly AdoptionFence[], admin: string): FleetPeer[] {
+  const local = new Set(fences.map(memberNameOf));
+  const peers = new Map<string, FleetPeer>();
+  for (const { name, address, state, inDns, belongs, fence } of fences.flatMap(({ members }) => members)) {
+    if (belongs === 'foreign' || (name !== null && local.has(oneLine(name)))) continue;
+    const outcome = fence?.outcome;
     const isAlive = state === 'alive' || state === 'suspect';
-    const mayHaveFence = outcome === 'fence' ? state !== 'left' : outcome !== 'none' && (isAlive || inDns === true);
+    const mayHaveFence = outcome === 'fence' ? state !== 'left' : outcome !== 'none' && (isAlive || inDns);
     if (!mayHaveFence || peers.get(address)?.mustRespond) continue;
     const mustRespond = isAlive && outcome === 'fence';
     peers.set(address, { name: name ?? address, address, admin: adminAt(address, admin), mustRespond });

@@ -3,15 +3,25 @@
  * next step, merged rings first.
  */
 
+import { oneLine } from '../../../base/process/exit.ts';
 import { groupBy } from '../../../base/process/group-by.ts';
 import { type Block, field, paragraph } from '../../../base/terminal/layout.ts';
 import { count, type Text, toned } from '../../../base/terminal/text.ts';
 import { trafficText } from '../../../control/adoption/readiness/texts.ts';
-import { STAGES, type Stage } from '../../../core/policy/stage.ts';
+import type { PodRow } from '../../../control/api/overview.ts';
+import type {
+  GatewayRingStatus,
+  GatewayStatus,
+  RejectedPeer,
+  RingStepStatus,
+  TruncatedTexts,
+} from '../../../control/api/status.ts';
+import type { ApiServerStatus } from '../../../control/api/summaries.ts';
+import { STAGES } from '../../../core/policy/stage.ts';
 import { shellWord } from '../../../core/protocol/codec/text.ts';
 import type { Overview, RingOverview, Verdict } from '../../../report/admin/overview/model.ts';
 import { textBesideSignals } from '../../../report/page/signal-text.ts';
-import { type Fields, fieldsOf, listOf, noSuchRing, textOf } from '../client/admin.ts';
+import { noSuchRing } from '../client/admin.ts';
 import { findingsAt, findingText, problemsBesidePods } from '../client/findings.ts';
 import { type Choice, chosenRings, chosenVerdict } from '../client/overview.ts';
 import { signalFields } from '../client/signals.ts';
@@ -26,33 +36,30 @@ const AGAINST_MAX = 2;
 const PEERS_MAX = 3;
 const NAME_WIDTH = 9;
 
-/**
- * `gateway` is the `gateway` field of the response from /api/v1/status. Throws a CliError if the chosen ring does not
- * exist.
- */
+/** Throws a CliError if the chosen ring does not exist. */
 export function gatewayParts(
-  gateway: Fields,
+  gateway: GatewayStatus,
   overview: Overview | undefined,
   choice: Choice,
   nowMs: number,
 ): (readonly Block[])[] {
   const { ring } = choice;
-  const isMeant = (name: unknown) => ring === undefined || name === ring;
-  const all = listOf(gateway['rings']).map(fieldsOf);
-  const rings = all.filter(({ name }) => isMeant(name)).sort((a, b) => Number(hasAlarms(b)) - Number(hasAlarms(a)));
+  const rings = gateway.rings
+    .filter(({ name }) => ring === undefined || name === ring)
+    .sort((a, b) => Number(hasAlarms(b)) - Number(hasAlarms(a)));
   if (ring !== undefined && rings.length === 0) {
     throw noSuchRing(
       ring,
-      all.map(({ name }) => name),
+      gateway.rings.map(({ name }) => name),
     );
   }
-  const away = textOf(fieldsOf(gateway['away'])['note']);
-  const judged = ({ name }: Fields) => chosenRings(overview, { ring: String(name) })[0];
+  const away = gateway.away?.note ?? undefined;
+  const judged = ({ name }: GatewayRingStatus): RingOverview | undefined => chosenRings(overview, { ring: name })[0];
   return [
     [
       nodeHeading(gateway, ring),
-      apiServerLine(fieldsOf(gateway['apiServer']), nowMs),
-      ...(away === undefined ? [] : [paragraph('', findingText({ code: 'was_away', text: away }), 2)]),
+      apiServerLine(gateway.apiServer, nowMs),
+      ...(away === undefined ? [] : [paragraph('', findingText({ code: 'was_away', text: oneLine(away) }), 2)]),
     ],
     ...podParts(gateway, ring, POD_LINES),
     ...rings.map((one) => ringLines(one, judged(one), chosenVerdict(overview, choice))),
@@ -60,18 +67,16 @@ export function gatewayParts(
 }
 
 /** Returns the pods of `ring`, or all pods if it is undefined. */
-function podsOf(gateway: Fields, ring: string | undefined): readonly Fields[] {
-  return listOf(gateway['pods'])
-    .map(fieldsOf)
-    .filter((pod) => ring === undefined || listOf(pod['rings']).includes(ring));
+function podsOf(gateway: GatewayStatus, ring: string | undefined): readonly PodRow[] {
+  return gateway.pods.filter(({ rings }) => ring === undefined || rings.includes(ring));
 }
 
-export function nodeHeading(gateway: Fields, ring: string | undefined): Text {
+export function nodeHeading(gateway: GatewayStatus, ring: string | undefined): Text {
   const pods = podsOf(gateway, ring);
   const fenced = pods.filter(({ state }) => state === 'fenced').length;
-  const rings = ring === undefined ? listOf(gateway['rings']).length : 1;
+  const rings = ring === undefined ? gateway.rings.length : 1;
   const figures = `${fenced} of ${count(pods.length, 'pod')} fenced, in ${count(rings, 'ring')}`;
-  return toned('strong', `node ${textOf(gateway['node'])}: ${figures}`);
+  return toned('strong', `node ${gateway.node}: ${figures}`);
 }
 
 /** How long a list of pods may be, and the flag that shows more. */
@@ -81,16 +86,16 @@ interface PodLines {
 }
 
 /** The pods that have a problem, those without a fence, and those that do not gossip. */
-export function podParts(gateway: Fields, ring: string | undefined, bound: PodLines): (readonly Block[])[] {
+export function podParts(gateway: GatewayStatus, ring: string | undefined, bound: PodLines): (readonly Block[])[] {
   const pods = podsOf(gateway, ring);
-  const troubled = pods
+  const problems = pods
     .filter(({ state }) => state === 'fenced')
-    .flatMap((pod) => listOf(pod['problems']).map((what) => [pod['name'], what] as const));
-  const idle = pods.filter((pod) => pod['idle'] !== undefined).map((pod) => [pod['name'], pod['idle']] as const);
-  const without = pods.filter(({ state }) => state !== 'fenced').map(({ name, why }) => [name, why] as const);
+    .flatMap(({ name, problems }) => problems.map((text) => ({ name, text })));
+  const idle = pods.flatMap(({ name, idle }) => (idle === undefined ? [] : { name, text: idle }));
+  const without = pods.filter(({ state }) => state !== 'fenced').map(({ name, why }) => ({ name, text: why ?? '' }));
   return [
-    ...(pods.length === 0 && fieldsOf(gateway['apiServer'])['isKnown'] === true ? [[NO_PODS]] : []),
-    ...podList(toned('warn', 'Fenced, but with a problem:'), troubled, bound),
+    ...(pods.length === 0 && gateway.apiServer.isKnown ? [[NO_PODS]] : []),
+    ...podList(toned('warn', 'Fenced, but with a problem:'), problems, bound),
     ...podList(toned('warn', 'Without a fence:'), without, bound),
     ...podList('Fenced and idle:', idle, bound),
   ];
@@ -101,46 +106,42 @@ const NO_PODS = [
   toned('command', 'ringfence gateway --dry-run -c FILE'),
 ];
 
-function hasAlarms({ mergeAlarms }: Fields): boolean {
-  return Number(fieldsOf(mergeAlarms)['total']) > 0;
+function hasAlarms({ mergeAlarms }: GatewayRingStatus): boolean {
+  return mergeAlarms.total > 0;
 }
 
 /**
  * Formats one ring. `ring` comes from the gateway's status, and `judged` is that ring's entry in the overview. `said`
  * is the verdict that was already printed at the top of the output.
  */
-function ringLines(ring: Fields, judged: RingOverview | undefined, said: Verdict | undefined): readonly Block[] {
-  const { total, fenced } = fieldsOf(ring['pods']);
-  const alarms = fieldsOf(ring['mergeAlarms']);
-  const warnings = fieldsOf(ring['mergeWarnings']);
-  const doubt = textOf(ring['doubt']);
-  const rejected = fieldsOf(ring['rejected']);
-  const peers = listOf(rejected['shown']).slice(0, PEERS_MAX);
+function ringLines(
+  ring: GatewayRingStatus,
+  judged: RingOverview | undefined,
+  said: Verdict | undefined,
+): readonly Block[] {
+  const { name, pods, stages, doubt, rejected } = ring;
+  const peers = rejected.shown.slice(0, PEERS_MAX);
   return [
-    [
-      toned('strong', `${textOf(ring['name'])}: ${stageText(fieldsOf(ring['stages']))}`),
-      `; ${textOf(fenced)} of ${count(Number(total), 'pod')} fenced`,
-    ],
+    [toned('strong', `${name}: ${stageText(stages)}`), `; ${pods.fenced} of ${count(pods.total, 'pod')} fenced`],
     ...belongingLines(judged, said, NAME_WIDTH),
     ...(judged ? signalFields(judged, NAME_WIDTH, { shown: textBesideSignals(judged), isVerbose: true }) : []),
     ...problemsBesidePods(judged).map((text) => line(toned('bad', 'PROBLEM'), text)),
-    ...findings(toned('bad', 'ALARM'), alarms),
-    ...findings(toned('warn', 'warning'), warnings),
+    ...findings(toned('bad', 'ALARM'), ring.mergeAlarms),
+    ...findings(toned('warn', 'warning'), ring.mergeWarnings),
     ...(hasAlarms(ring) ? toDoLines(judged) : []),
-    ...(doubt === undefined ? [] : [line(toned('warn', 'warning'), doubt)]),
+    ...noteLines(toned('warn', 'warning'), doubt),
     ...nextLines(ring, judged),
-    ...noteLines('', fieldsOf(ring['next'])['marksNote']),
-    ...peers.map((row) => rejectedLine(fieldsOf(row), fieldsOf(ring['stages']))),
-    ...moreLine({ total: rejected['total'], shown: peers }),
+    ...noteLines('', ring.next?.marksNote ?? null),
+    ...peers.map((peer) => rejectedLine(peer, stages)),
+    ...moreLine(rejected.total - peers.length),
     ...[...findingsAt(judged ?? {}, 'warning'), ...findingsAt(judged ?? {}, 'note')].map((one) =>
       line('note', findingText(one)),
     ),
   ];
 }
 
-function noteLines(head: string, note: unknown): readonly Block[] {
-  const text = textOf(note);
-  return text === undefined ? [] : [line(head, text)];
+function noteLines(head: Text, note: string | null): readonly Block[] {
+  return note === null ? [] : [line(head, oneLine(note))];
 }
 
 /**
@@ -160,51 +161,40 @@ function line(head: Text, text: Text): Block {
 }
 
 /** Formats the stages as "accept", or as "observe to accept (3 at observe, 7 at accept)". */
-function stageText(stages: Fields): string {
-  const found = STAGES.filter((stage) => typeof stages[stage] === 'number');
+function stageText(stages: GatewayRingStatus['stages']): string {
+  const found = STAGES.filter((stage) => stages[stage] !== undefined);
   const [lowest, second] = found;
   if (lowest === undefined) return 'no fence';
   if (second === undefined) return lowest === 'observe' ? 'observe (rejects nothing yet)' : lowest;
-  return `${lowest} to ${found.at(-1)} (${found.map((stage) => `${textOf(stages[stage])} at ${stage}`).join(', ')})`;
+  return `${lowest} to ${found.at(-1)} (${found.map((stage) => `${stages[stage]} at ${stage}`).join(', ')})`;
 }
 
-function findings(head: Text, found: Fields): readonly Block[] {
-  return [...listOf(found['shown']).map((text) => line(head, textOf(text) ?? '')), ...moreLine(found)];
+function findings(head: Text, { total, shown }: TruncatedTexts): readonly Block[] {
+  return [...shown.map((text) => line(head, oneLine(text))), ...moreLine(total - shown.length)];
 }
 
-function moreLine({ total, shown }: Fields): readonly Block[] {
-  const more = typeof total === 'number' ? total - listOf(shown).length : 0;
+function moreLine(more: number): readonly Block[] {
   return more > 0 ? [line('', `and ${more} more`)] : [];
 }
 
 /** Describes the ring's next stage change: whether it is safe, or what it is waiting for. */
-function nextLines(ring: Fields, judged: RingOverview | undefined): readonly Block[] {
-  const next = fieldsOf(ring['next']);
-  const to = textOf(next['to']);
-  if (to === undefined) return [];
-  const waitsFor = textOf(next['waitsFor']);
-  if (next['auto'] === true)
-    return [line('next', `advances automatically${waitsFor === undefined ? '' : `; ${waitsFor}`}`)];
-  if (next['readiness'] === 'safe') {
+function nextLines({ name, next }: GatewayRingStatus, judged: RingOverview | undefined): readonly Block[] {
+  if (next === null) return [];
+  const { to, readiness, waitsFor, fences, safe } = next;
+  if (next.auto) return [line('next', `advances automatically${waitsFor === null ? '' : `; ${oneLine(waitsFor)}`}`)];
+  if (readiness === 'safe') {
     const offered = judged?.ladder.next;
-    const command =
-      offered?.to === to ? offered.command : `ringfence stage ${to} --ring ${shellWord(textOf(ring['name']) ?? '')}`;
+    const command = offered?.to === to ? offered.command : `ringfence stage ${to} --ring ${shellWord(name)}`;
     return [line('next', [toned('good', `${to} is safe`), ': ', toned('command', command)])];
   }
-  const what =
-    next['readiness'] === 'unsafe' ? 'NOT SAFE' : `not known to be safe${waitSuffix(judged?.ladder.next?.wait)}`;
-  const { fences, safe, againstTotal } = next;
-  const against = listOf(next['against']).slice(0, AGAINST_MAX);
-  const some = safe === 0 || safe === fences ? '' : ` for ${Number(fences) - Number(safe)} of ${textOf(fences)} fences`;
-  const [first, ...others] = against.map((row) => objectionLine(fieldsOf(row), fences));
+  const what = readiness === 'unsafe' ? 'NOT SAFE' : `not known to be safe${waitSuffix(judged?.ladder.next?.wait)}`;
+  const against = next.against.slice(0, AGAINST_MAX);
+  const some = safe === 0 || safe === fences ? '' : ` for ${fences - safe} of ${fences} fences`;
+  const [first, ...others] = against.map((objection) => objectionLine(objection, fences));
   return [
-    line('next', [
-      toned(readinessTone(next['readiness']), `${to} is ${what}`),
-      some,
-      first === undefined ? '' : `: ${first}`,
-    ]),
+    line('next', [toned(readinessTone(readiness), `${to} is ${what}`), some, first === undefined ? '' : `: ${first}`]),
     ...others.map((text) => line('', text)),
-    ...moreLine({ total: againstTotal, shown: against }),
+    ...moreLine(next.againstTotal - against.length),
   ];
 }
 
@@ -212,52 +202,43 @@ function nextLines(ring: Fields, judged: RingOverview | undefined): readonly Blo
  * Formats one reason why the next stage change is blocked. If only one or two fences report that reason, the line names
  * those fences.
  */
-function objectionLine({ text, fences }: Fields, total: unknown): string {
-  const names = listOf(fences).map(textOf);
-  const who =
-    [1, 2].includes(names.length) && names.length !== total ? ` (reported by the fence of ${names.join(' and ')})` : '';
-  return `${textOf(text)}${who}`;
+function objectionLine({ text, fences }: RingStepStatus['against'][number], total: number): string {
+  const namesFences = [1, 2].includes(fences.length) && fences.length !== total;
+  return `${oneLine(text)}${namesFences ? ` (reported by the fence of ${fences.join(' and ')})` : ''}`;
 }
 
-function rejectedLine(
-  { address, why, directions, reason, label, wouldRejectAt, count: frames }: Fields,
-  stages: Fields,
-): Block {
-  const stage = textOf(wouldRejectAt);
-  const isPast = STAGES.findIndex((one) => one in stages) >= STAGES.indexOf(stage as Stage);
-  const head = stage === undefined ? 'rejected' : toned('warn', 'allowed');
-  const until =
-    stage === undefined
-      ? ''
-      : isPast
-        ? `; allowed before the ring reached ${stage}`
-        : `; stage ${stage} will reject it`;
-  const sent = textOf(label) === '' ? '' : ` with the cluster label "${textOf(label)}"`;
-  const ways = listOf(directions).map((direction) => (direction === 'outbound' ? 'to' : 'from'));
-  return line(
-    head,
-    `${textOf(why) ?? textOf(address)}: ${trafficText(Number(frames))} ${ways.join(' and ')} it${sent}, ${textOf(reason)}${until}`,
-  );
+function rejectedLine(peer: RejectedPeer, stages: GatewayRingStatus['stages']): Block {
+  const { address, why, directions, reason, label, wouldRejectAt: stage } = peer;
+  const sent = label === '' ? '' : ` with the cluster label "${oneLine(label)}"`;
+  const ways = directions.map((direction) => (direction === 'outbound' ? 'to' : 'from'));
+  const text = `${oneLine(why ?? address)}: ${trafficText(peer.count)} ${ways.join(' and ')} it${sent}, ${reason}`;
+  if (stage === null) return line('rejected', text);
+  const isReached = STAGES.findIndex((one) => one in stages) >= STAGES.indexOf(stage);
+  const until = isReached ? `allowed before the ring reached ${stage}` : `stage ${stage} will reject it`;
+  return line(toned('warn', 'allowed'), `${text}; ${until}`);
+}
+
+interface PodRemark {
+  readonly name: string;
+  readonly text: string;
 }
 
 /** Pods with the same problem share a line. */
-function podList(title: Text, rows: readonly (readonly [unknown, unknown])[], { max, flag }: PodLines): Block[][] {
-  if (rows.length === 0) return [];
-  const lines = [...groupBy(rows, ([, what]) => textOf(what) ?? '')].map(([what, pods]) =>
-    paragraph('  ', `${namesText(pods.map(([name]) => textOf(name) ?? '-'))}: ${what}`, 4),
+function podList(title: Text, remarks: readonly PodRemark[], { max, flag }: PodLines): Block[][] {
+  if (remarks.length === 0) return [];
+  const lines = [...groupBy(remarks, ({ text }) => oneLine(text))].map(([text, pods]) =>
+    paragraph('  ', `${namesText(pods.map(({ name }) => name))}: ${text}`, 4),
   );
   return [[title, ...firstOf(lines, max, (more) => `  and ${more} more; see ${flag}`)]];
 }
 
-function apiServerLine({ isKnown, lastAnswer, problem }: Fields, nowMs: number): Text {
-  const why = textOf(problem);
-  const at = textOf(lastAnswer);
+function apiServerLine({ isKnown, lastAnswer, problem }: ApiServerStatus, nowMs: number): Text {
+  const why = problem === null ? undefined : oneLine(problem);
   const heard =
-    at === undefined
+    lastAnswer === null
       ? 'no response yet'
-      : `last response ${Math.max(0, Math.round((nowMs - Date.parse(at)) / 1_000))} s ago`;
-  if (isKnown !== true)
-    return toned('warn', `API server: has not listed the pods yet${why === undefined ? '' : `: ${why}`}`);
+      : `last response ${Math.max(0, Math.round((nowMs - Date.parse(lastAnswer)) / 1_000))} s ago`;
+  if (!isKnown) return toned('warn', `API server: has not listed the pods yet${why === undefined ? '' : `: ${why}`}`);
   if (why === undefined) return `API server: ok, ${heard}`;
   return [
     toned('bad', 'API server: PROBLEM'),

@@ -1,7 +1,9 @@
 /** Formats one ring for the default `ringfence status`: what needs attention, and then what to do next. */
 
+import { oneLine } from '../../../base/process/exit.ts';
 import { type Block, field, paragraph } from '../../../base/terminal/layout.ts';
 import { count, type Text, toned } from '../../../base/terminal/text.ts';
+import type { FenceStatus } from '../../../control/api/status.ts';
 import { isAliveOrSuspect } from '../../../core/gossip/members.ts';
 import type {
   Arrival,
@@ -11,12 +13,11 @@ import type {
   UnknownPeer,
   Verdict,
 } from '../../../report/admin/overview/model.ts';
-import type { FenceStatus } from '../../../report/admin/status.ts';
 import { isBroken } from '../../../report/findings/row.ts';
 import { needsAttention, textBesideSignals } from '../../../report/page/signal-text.ts';
-import { againstLines, fieldsOf, listOf, textOf } from '../client/admin.ts';
 import { problemsBesidePods } from '../client/findings.ts';
 import { handoverLines } from '../client/handover.ts';
+import { obstacleText } from '../client/obstacles.ts';
 import { sentenceOf } from '../client/overview.ts';
 import { signalFields, signalsOf } from '../client/signals.ts';
 import { firstOf, isSaid, namesText, readinessTone, waitSuffix } from './findings.ts';
@@ -114,11 +115,11 @@ function memberLines({ ring, fences }: ShownRing): Block[] {
     .filter((member) => member.fence === 'none' && member.belongs !== 'foreign' && isAliveOrSuspect(member))
     .map(({ name }) => name);
   // Another ring's member may have taken over the address.
-  const reused = new Set<unknown>(ring.outsiders.rows.flatMap(({ address, cluster }) => (cluster ? address : [])));
+  const reused = new Set(ring.outsiders.rows.flatMap(({ address, cluster }) => (cluster ? address : [])));
   const fellBack = fences
-    .flatMap(({ adoption }) => listOf(fieldsOf(adoption)['fallbacks']).map(fieldsOf))
+    .flatMap(({ adoption }) => adoption.fallbacks)
     .filter(({ address }) => !reused.has(address))
-    .flatMap(({ name, address }) => textOf(name) ?? textOf(address) ?? []);
+    .map(({ name, address }) => oneLine(name ?? address));
   const names = namesText([...new Set(fellBack)].sort());
   return [
     ...(unfenced.length === 0
@@ -155,7 +156,7 @@ function nextLines(shown: ShownRing, isTroubled: boolean, isOnly: boolean): Bloc
   const { next, advice } = ring.ladder;
   if (ring.merge !== null) return remedyLines(shown, ring.merge);
   if (next === null) return ring.ladder.stage === 'enforce' ? [] : [line('next', sentenceOf(advice))];
-  const [waitsFor] = fences.flatMap(({ adoption }) => textOf(fieldsOf(adoption)['waitsFor']) ?? []);
+  const [waitsFor] = fences.flatMap(({ adoption }) => adoption.waitsFor ?? []).map(oneLine);
   const isDue = advice.kind === 'safe' && !next.auto;
   const { lead, command } = next.viaGossipRing ?? next;
   const notes = next.notes.map((note) => line('', [toned('dim', 'note: '), note]));
@@ -188,8 +189,8 @@ function stepText({ to, wait }: NextStep, readiness: string, isTroubled: boolean
 }
 
 function obstacleLines({ against }: NextStep, flags: string): Block[] {
-  const lines = againstLines(against.rows).map(({ cuts, text }) =>
-    line('', [cuts ? toned('bad', 'would cut off ') : toned('warn', 'unknown: '), text]),
+  const lines = against.rows.map((obstacle) =>
+    line('', [obstacle.cuts ? toned('bad', 'would cut off ') : toned('warn', 'unknown: '), obstacleText(obstacle)]),
   );
   return bounded(lines, against.total, flags);
 }

@@ -4,20 +4,14 @@ import { CliError, EXIT } from '../../../base/process/exit.ts';
 import { groupBy } from '../../../base/process/group-by.ts';
 import { type Block, paragraph } from '../../../base/terminal/layout.ts';
 import { count, type Text, toned } from '../../../base/terminal/text.ts';
+import type { AdoptionStep } from '../../../control/api/adoption.ts';
+import { readResponse } from '../../../control/api/read.ts';
+import type { FenceStatus, Status } from '../../../control/api/status.ts';
+import { statusResponseSchema } from '../../../control/api/status.ts';
 import { shellWord } from '../../../core/protocol/codec/text.ts';
 import type { WriteToken } from '../../../report/admin/auth.ts';
 import type { Overview, RingOverview } from '../../../report/admin/overview/model.ts';
-import type { FenceStatus, Status } from '../../../report/admin/status.ts';
-import {
-  adoptionFences,
-  adoptionPath,
-  callAdmin,
-  fieldsOf,
-  listOf,
-  noSuchFence,
-  noSuchRing,
-  withRecheck,
-} from '../client/admin.ts';
+import { callAdmin, noSuchFence, noSuchRing, withRecheck } from '../client/admin.ts';
 import { clusterLines, clusterRows, remoteRingLines, remoteRings, remoteSignalParts } from '../client/cluster.ts';
 import { gatewayProblems } from '../client/findings.ts';
 import { handoverLines } from '../client/handover.ts';
@@ -46,13 +40,14 @@ export interface StatusFlags {
 
 /** Rejects with a CliError if the admin API does not respond, or if no fence has the name given with `--fence`. */
 export async function printStatus(flags: StatusFlags): Promise<number> {
-  const answer = await callAdmin({ admin: flags.admin, path: withRecheck('/api/v1/status'), token: flags.token });
-  if (!isStatus(answer)) throw new CliError(EXIT.failure, ["ringfence: the response is not a fence's status"]);
+  const body = await callAdmin({ admin: flags.admin, path: withRecheck('/api/v1/status'), token: flags.token });
+  const status = readResponse(statusResponseSchema, body);
+  if (status === undefined) throw new CliError(EXIT.failure, ["ringfence: the response is not a fence's status"]);
   const overview = await askOverview(flags.admin, flags.token);
   const verdict = chosenVerdict(overview, flags);
   const [elsewhere] = verdict === undefined ? remoteRings(overview, flags) : [];
   if (flags.json === true) {
-    printJson({ ...answer, fences: elsewhere === undefined ? pickFences(answer.fences, flags) : [] }, overview, flags);
+    printJson(status, { fences: elsewhere === undefined ? pickFences(status.fences, flags) : [] }, overview, flags);
     return EXIT.ok;
   }
   if (overview !== undefined && elsewhere !== undefined) {
@@ -67,20 +62,19 @@ export async function printStatus(flags: StatusFlags): Promise<number> {
   // The summary needs both `overview` and `verdict`. The admin API of older Ringfence releases serves no overview, and
   // there is no verdict on the health of a ring that has no fence. If either is missing, print the details instead.
   if (flags.verbose !== true && overview !== undefined && verdict !== undefined) {
-    printReport(verdict, summaryOf(answer, overview, flags));
+    printReport(verdict, summaryOf(status, overview, flags));
     return EXIT.ok;
   }
-  if (answer.gateway !== undefined && flags.fence === undefined) {
+  if (status.gateway !== undefined && flags.fence === undefined) {
     const format = { shown: verdict?.text ?? '', isVerbose: true };
     printReport(verdict, [
-      ...gatewayParts(fieldsOf(answer.gateway), overview, flags, Date.now()),
+      ...gatewayParts(status.gateway, overview, flags, Date.now()),
       ...remoteRings(overview, flags).map((ring) => remoteRingLines(ring, format)),
     ]);
     return EXIT.ok;
   }
-  const fences = pickFences(answer.fences, flags);
-  const more = callAdmin({ admin: flags.admin, path: adoptionPath(flags.fence), token: flags.token });
-  const steps = nextSteps(await more.catch(() => undefined));
+  const fences = pickFences(status.fences, flags);
+  const steps = await askNextSteps(flags);
   const parts = fences
     .toSorted((a, b) => urgencyOf(b) - urgencyOf(a))
     .map((fence) => {
@@ -93,7 +87,7 @@ export async function printStatus(flags: StatusFlags): Promise<number> {
 
 export function summaryOf(status: Status, overview: Overview, flags: StatusFlags): (readonly Block[])[] {
   const chosen = pickFences(status.fences, flags);
-  const node = status.gateway === undefined || flags.fence !== undefined ? undefined : fieldsOf(status.gateway);
+  const node = flags.fence === undefined ? status.gateway : undefined;
   const rings = chosenRings(overview, flags).map((ring) => {
     const fences = chosen.filter(({ name }) => ring.fences.includes(name));
     // On a gateway, --verbose alone does not print everything about the next stage change: it omits some obstacles and
@@ -135,7 +129,7 @@ function fencesText({ ladder }: RingOverview, fences: readonly FenceStatus[]): T
   const idle = fences.filter(({ app }) => app.idle);
   const active = fences.filter(({ app }) => !app.idle);
   const notReady = active.filter(({ ready }) => !ready);
-  const starting = active.filter(({ adoption }) => fieldsOf(adoption)['starting'] === true);
+  const starting = active.filter(({ adoption }) => adoption.starting);
   return [
     only === undefined ? count(fences.length, 'fence') : `fence ${only.name}`,
     ahead.length === 0 ? ', ' : ` (${ahead.join(', ')}), `,
@@ -176,32 +170,12 @@ function pickFences(fences: readonly FenceStatus[], { fence, ring }: StatusFlags
 }
 
 /**
- * Checks the fields that the output relies on, because the response may come from another Ringfence release or another
- * program.
+ * Returns each fence's next stage change, with all the obstacles that block it. /api/v1/status lists only the first
+ * few. Never rejects.
  */
-function isStatus(value: unknown): value is Status {
-  if (value === null || typeof value !== 'object' || !Array.isArray((value as Status).fences)) return false;
-  return (value as Status).fences.every((fence: FenceStatus | null) => {
-    if (fence === null || typeof fence !== 'object' || typeof fence.name !== 'string') return false;
-    const { app, frames, rejected, wouldReject, wouldStrand, dropped, streams, notReady, foreignLabels, notes } = fence;
-    const { inspectionSkipped, quarantine, encryption } = fence;
-    const counted = [frames, rejected, wouldReject, wouldStrand, dropped, inspectionSkipped];
-    const objects: readonly object[] = [...counted, app, streams, quarantine, encryption];
-
-    return (
-      objects.every((part) => part !== null && typeof part === 'object') &&
-      [notReady, foreignLabels, notes].every((part) => Array.isArray(part))
-    );
-  });
-}
-
-/**
- * Extracts each fence's next stage change from /api/v1/adoption, with all the obstacles that block the change.
- * /api/v1/status lists only the first few obstacles.
- */
-function nextSteps(answer: unknown): ReadonlyMap<string, unknown> {
-  const fences = adoptionFences(answer, undefined) ?? [];
-  return new Map(
-    fences.map(({ name, next, steps }) => [String(name), listOf(steps).find((step) => fieldsOf(step)['to'] === next)]),
-  );
+async function askNextSteps({ admin, token, fence }: StatusFlags): Promise<Map<string, AdoptionStep | undefined>> {
+  // Only --verbose needs this response, so the summary does not build its schema.
+  const { adoptionPath, askAdoption } = await import('../client/adoption.ts');
+  const { fences } = await askAdoption({ admin, token, path: adoptionPath(fence) }).catch(() => ({ fences: [] }));
+  return new Map(fences.map(({ name, next, steps }) => [name, steps.find(({ to }) => to === next)]));
 }

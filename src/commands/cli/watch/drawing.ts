@@ -39,6 +39,6 @@ function marksOf(living: RingOverview['living']): Text[] {
   const kinds = (['foreign', 'unknown', 'own'] as const).toSorted((a, b) => living[a] - living[b]);
   const membersPerSeat = Math.max(1, living.total / SEATS);
   return kinds
-    .flatMap((kind) => Array<Text>(Math.ceil(living[kind] / membersPerSeat)).fill(MARKS[kind]))
+    .flatMap((kind) => Array.from({ length: Math.ceil(living[kind] / membersPerSeat) }, (): Text => MARKS[kind]))
     .slice(0, SEATS);
 }

@@ -13,8 +13,8 @@ import type {
   Obstacle,
   Overview,
   PodRow,
-  RejectionRow,
   RingOverview,
+  ShownRejection,
 } from '../../../report/admin/overview/model.ts';
 import { clusterLines, remoteSignalParts } from '../client/cluster.ts';
 import { belongsText, headOf, shortOf } from '../client/overview.ts';
@@ -68,7 +68,7 @@ function memberCells({ name, address, state, belongs, fence, labelState, zone, .
 }
 
 export function rejectionsView({ knocks, rejections }: RingOverview): Block[] {
-  const lines = (row: RejectionRow) => (columns: number) =>
+  const lines = (row: ShownRejection) => (columns: number) =>
     [
       paragraph(toned('dim', `${timeOfDay(row.last)} `), rejectionText(row)),
       ...[row.sentence, row.why, row.excerpt].flatMap((text) =>
@@ -78,7 +78,7 @@ export function rejectionsView({ knocks, rejections }: RingOverview): Block[] {
   return [headOf(knocks), '', ...listed(rejections, lines)];
 }
 
-export function rejectionText(row: RejectionRow): Text {
+export function rejectionText(row: ShownRejection): Text {
   const { kind, direction, label, reason, wouldRejectAt } = row;
   return [
     wouldRejectAt === null ? toned('warn', 'rejected') : toned('bad', 'allowed'),

@@ -2,33 +2,32 @@
 
 import { groups } from '../../../base/process/group-by.ts';
 import type { Pod } from '../../../inputs/kubernetes/pod.ts';
-import { type Fields, listOf, textOf } from '../../cli/client/admin.ts';
+import { memberNameOf } from '../../cli/client/adoption.ts';
 import { OPEN_STAGES } from '../../cli/stage/fleet.ts';
-import { nameOf } from '../../cli/stage/fleet-members.ts';
 import type { MissedMember } from './fleet-command.ts';
-import type { GatewayReport } from './scripts.ts';
+import type { GatewayFence, GatewayReport } from './scripts.ts';
 
 /** A gateway's last report, or the reason why it gave none. */
-export type Outcome = GatewayReport | { readonly why: string };
+export type GatewayOutcome = GatewayReport | { readonly why: string };
 
 export interface FailedNode {
   readonly node: string;
   readonly why: string;
 }
 
-export function fencesIn(outcome: Outcome | undefined): readonly Fields[] {
+export function fencesIn(outcome: GatewayOutcome | undefined): readonly GatewayFence[] {
   return outcome === undefined || 'why' in outcome ? [] : outcome.fences;
 }
 
-export function isLowered({ error, stage }: Fields): boolean {
-  return error === undefined && OPEN_STAGES.includes(String(stage));
+export function isLowered({ error, stage }: GatewayFence): boolean {
+  return error === undefined && OPEN_STAGES.includes(stage);
 }
 
 /**
  * Returns the nodes that may still be filtering. During a rolling update, a node has two gateways. If one has
  * confirmed, the other may be silent, but only if it is starting or stopping.
  */
-export function failedNodes(outcomes: ReadonlyMap<Pod, Outcome>): readonly FailedNode[] {
+export function failedNodes(outcomes: ReadonlyMap<Pod, GatewayOutcome>): readonly FailedNode[] {
   const gateways = [...outcomes].map(([pod, outcome]) => ({
     pod,
     why: whyUnconfirmed(pod, outcome),
@@ -46,10 +45,13 @@ export function failedNodes(outcomes: ReadonlyMap<Pod, Outcome>): readonly Faile
 }
 
 /** Returns those of `missed` that no gateway has lowered since. They have a sidecar, no fence, or a failed gateway. */
-export function stillMissed(missed: readonly MissedMember[], outcomes: Iterable<Outcome>): readonly MissedMember[] {
+export function stillMissed(
+  missed: readonly MissedMember[],
+  outcomes: Iterable<GatewayOutcome>,
+): readonly MissedMember[] {
   const lowered = [...outcomes].flatMap(fencesIn).filter(isLowered);
-  const addresses = new Set(lowered.flatMap(({ addresses }) => listOf(addresses)));
-  const names = new Set(lowered.flatMap(({ member }) => nameOf(member) ?? []));
+  const addresses = new Set(lowered.flatMap(({ addresses }) => addresses ?? []));
+  const names = new Set(lowered.flatMap(({ member = null }) => memberNameOf({ member }) ?? []));
   return missed.filter(({ name, address }) => !addresses.has(address) && !(name !== undefined && names.has(name)));
 }
 
@@ -57,11 +59,11 @@ function nodeOf({ node, unschedulable, name }: Pod): string {
   return node ?? unschedulable?.node ?? `the node of ${name}`;
 }
 
-function whyUnconfirmed({ ready }: Pod, outcome: Outcome): string | undefined {
+function whyUnconfirmed({ ready }: Pod, outcome: GatewayOutcome): string | undefined {
   if ('why' in outcome) return outcome.why;
   // A gateway that is still starting may yet restore fences at their stored stage.
   if (outcome.fences.length === 0) return ready ? undefined : 'it is not ready, and may not have started its fences';
   const refused = outcome.fences.find((fence) => !isLowered(fence));
   if (refused === undefined) return undefined;
-  return `${textOf(refused['fence'])}: ${textOf(refused['error']) ?? `it reports stage ${textOf(refused['stage'])}`}`;
+  return `${refused.fence}: ${refused.error ?? `it reports stage ${refused.stage}`}`;
 }

@@ -5,13 +5,12 @@ import { type Block, paragraph } from '../../../base/terminal/layout.ts';
 import { print } from '../../../base/terminal/print.ts';
 import { count, toned } from '../../../base/terminal/text.ts';
 import type { Pod } from '../../../inputs/kubernetes/pod.ts';
-import { textOf } from '../../cli/client/admin.ts';
 import { restartWarnings } from '../../cli/stage/remark.ts';
 import type { Cluster } from '../context.ts';
 import { listCommand } from '../installation.ts';
 import { failure } from '../messages.ts';
 import type { FleetResult } from './fleet-command.ts';
-import { failedNodes, fencesIn, isLowered, type Outcome, stillMissed } from './outcome.ts';
+import { failedNodes, fencesIn, type GatewayOutcome, isLowered, stillMissed } from './outcome.ts';
 
 export interface Result {
   readonly cluster: Cluster;
@@ -19,7 +18,7 @@ export interface Result {
   /** Undefined if no gateway that responded has a fence in the ring. */
   readonly fleet: FleetResult | undefined;
   /** Includes every gateway of the installation. */
-  readonly outcomes: ReadonlyMap<Pod, Outcome>;
+  readonly outcomes: ReadonlyMap<Pod, GatewayOutcome>;
   readonly contacted: readonly Pod[];
 }
 
@@ -62,7 +61,7 @@ function directChanges({ contacted, outcomes }: Result): readonly Block[] {
   if (changes.length === 0) return [];
   const lines = changes.map(({ pod, row: { fence, from, stage } }) => {
     const change = from === stage ? `already at ${stage}` : `${from} -> ${stage}`;
-    return paragraph('  ', oneLine(`${textOf(fence)} (${pod.node}): ${change}`), 4);
+    return paragraph('  ', oneLine(`${fence} (${pod.node}): ${change}`), 4);
   });
   return ['Through kubectl exec:', ...lines, ...restartWarnings(changes.map(({ row }) => row))];
 }

@@ -3,12 +3,16 @@
  * release has, so the gateways need not be as new as the plugin.
  */
 
+import * as z from 'zod';
 import { SYSTEM_CLOCK } from '../../../base/process/clock.ts';
-import { ADOPTION_PATH } from '../../../control/probe/fleet.ts';
+import { string, strings } from '../../../control/api/fields.ts';
+import { BRIEF_ADOPTION_PATH } from '../../../control/api/peer-fence.ts';
+import { isIntact, readResponse } from '../../../control/api/read.ts';
+import { type FenceResult, fenceResultSchema } from '../../../control/api/stage-change.ts';
 import type { Pod } from '../../../inputs/kubernetes/pod.ts';
 import { withDeadline } from '../../check/deadline.ts';
 import type { Target } from '../../check/target.ts';
-import { type Fields, fieldsOf, listOf } from '../../cli/client/admin.ts';
+import { readFenceResults } from '../../cli/client/stage-results.ts';
 import { execArgs } from '../exec.ts';
 import { runKubectl } from '../kubectl.ts';
 import { ADMIN_PORT } from '../probe.ts';
@@ -41,7 +45,7 @@ const PRELUDE = `
     return answer;
   }
   async function read(host) {
-    const { node, fences } = await call(host, '${ADOPTION_PATH}');
+    const { node, fences } = await call(host, '${BRIEF_ADOPTION_PATH}');
     const rings = [...new Set(fences.map((fence) => fence.cluster))];
     return { node, rings, fences: fences.filter((fence) => fence.cluster === ring) };
   }`;
@@ -86,12 +90,28 @@ const LOWER = `${PRELUDE}
     finish({ ...report, fences });
   })().catch((error) => fail(error.message));`;
 
+/** What SURVEY prints for each address. */
+const surveySchema = z.record(
+  string,
+  z.object({
+    node: string,
+    rings: strings,
+    fences: z.array(fenceResultSchema.pick({ fence: true, member: true, stage: true }).extend({ origin: string })),
+  }),
+);
+
+/** What LOWER prints besides the response to its stage request. */
+const loweredSchema = z.object({ rings: strings });
+
+/** A fence in a survey, which has `origin`, or its result of a stage request. */
+export type GatewayFence = Pick<FenceResult, 'stage'> & Partial<FenceResult> & { readonly origin?: string };
+
 /** What a gateway has said about itself. */
 export interface GatewayReport {
   /** The names of all its rings. */
-  readonly rings: readonly unknown[];
+  readonly rings: readonly string[];
   /** Its fences in the chosen ring. */
-  readonly fences: readonly Fields[];
+  readonly fences: readonly GatewayFence[];
 }
 
 export class GatewayScripts {
@@ -112,26 +132,26 @@ export class GatewayScripts {
     const addresses = pods.flatMap(({ addresses: [address] }) => address ?? []);
     if (addresses.length === 0) return reports;
     const output = await this.#run(from, SURVEY, SURVEY_MAX_MS, `${JSON.stringify(addresses)}\n`).catch(() => ({}));
+    const survey = readResponse(surveySchema, output) ?? {};
     for (const pod of pods) {
-      const report = fieldsOf(fieldsOf(output)[pod.addresses[0] ?? '']);
+      const report = survey[pod.addresses[0] ?? ''];
       // The address may have passed to another pod.
-      if (report['node'] === pod.node) reports.set(pod, reportOf(report));
+      if (report !== undefined && isIntact(report) && report.node === pod.node) reports.set(pod, report);
     }
     return reports;
   }
 
-  /** Turns off filtering in one gateway. Its fences are rows of /api/v1/stage. Rejects if it does not respond. */
+  /** Turns off filtering in one gateway. Rejects if it gives no valid response. */
   async lower(pod: Pod): Promise<GatewayReport> {
-    return reportOf(await this.#run(pod, LOWER, PROBE_MAX_MS));
+    const output = await this.#run(pod, LOWER, PROBE_MAX_MS);
+    const fences = readFenceResults(output);
+    if (fences === undefined) throw new Error('its response is invalid');
+    return { rings: readResponse(loweredSchema, output)?.rings ?? [], fences };
   }
 
-  async #run(pod: Pod, script: string, maxMs: number, input?: string): Promise<Fields> {
+  async #run(pod: Pod, script: string, maxMs: number, input?: string): Promise<unknown> {
     const args = execArgs(pod, input === undefined ? [] : ['--stdin'], ['node', '-e', script, '--', this.#ring]);
     const run = (deadline: AbortSignal) => runKubectl(this.#target, args, deadline, { input });
-    return fieldsOf(JSON.parse(await withDeadline(SYSTEM_CLOCK, maxMs, run)));
+    return JSON.parse(await withDeadline(SYSTEM_CLOCK, maxMs, run));
   }
-}
-
-function reportOf({ rings, fences }: Fields): GatewayReport {
-  return { rings: listOf(rings), fences: listOf(fences).map(fieldsOf) };
 }

@@ -14,7 +14,7 @@ import type { Cluster } from '../context.ts';
 import { likelyNodes, onNodesFirst } from '../likely-nodes.ts';
 import { note } from '../messages.ts';
 import { type FleetResult, runFleetCommand } from './fleet-command.ts';
-import { fencesIn, type Outcome } from './outcome.ts';
+import { fencesIn, type GatewayOutcome } from './outcome.ts';
 import { printResult } from './result.ts';
 import { GatewayScripts } from './scripts.ts';
 import { SWEEP_LANES, sweep } from './sweep.ts';
@@ -26,7 +26,7 @@ export class FilteringSwitch {
   readonly #cluster: Cluster;
   readonly #ring: string;
   readonly #scripts: GatewayScripts;
-  readonly #outcomes = new Map<Pod, Outcome>();
+  readonly #outcomes = new Map<Pod, GatewayOutcome>();
   /** The gateways that the plugin has contacted itself, in the order of their responses. */
   readonly #contacted: Pod[] = [];
   #likelyNodes: readonly string[] = [];

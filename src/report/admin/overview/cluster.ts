@@ -1,25 +1,17 @@
 /** The cluster-wide part of a gateway's overview, from the leader's combined report. */
 
+import type { LabelHandover, ReportedSignal } from '../../../control/api/summaries.ts';
 import type { RingStep } from '../../../control/ring/next-step.ts';
 import { objectionKey } from '../../../control/ring/next-step.ts';
 import type { RingReport } from '../../../control/ring/report.ts';
-import type { ClusterRing, ClusterState, ReportedSignal } from '../../../control/telemetry/gateway-state.ts';
+import type { ClusterRing, ClusterState } from '../../../control/telemetry/gateway-state.ts';
 import { clusterRings, type GatewayState } from '../../../control/telemetry/gateway-state.ts';
 import { rowOf, verdictKindOf, worstFirst } from '../../findings/finding.ts';
 import { withoutFigures } from '../../findings/released.ts';
 import { withLeaderSignals } from '../../findings/signals/signal.ts';
 import { bounded, nameList, shortName } from '../../findings/words.ts';
 import { showFinding } from './findings.ts';
-import type {
-  ClusterOverview,
-  ClusterRow,
-  ForeignTraffic,
-  RingOverview,
-  ShownFinding,
-  ShownHandover,
-  ShownSignal,
-  Verdict,
-} from './model.ts';
+import type { ClusterOverview, ClusterRow, ForeignTraffic, RingOverview, ShownFinding, Verdict } from './model.ts';
 import type { JudgedRing } from './verdict.ts';
 
 const ROWS_MAX = 200;
@@ -45,18 +37,18 @@ export function signalsOverCluster(
   own: readonly ReportedSignal[],
   id: string,
   gateway: GatewayState | undefined,
-): readonly ShownSignal[] {
+): readonly ReportedSignal[] {
   return withLeaderSignals(own, currentClusterRing(id, gateway)?.signals).map(showSignal);
 }
 
 /** Returns nothing while the leader's report predates a stage change on this node. */
-export function handoverOverCluster(id: string, gateway: GatewayState): ShownHandover | undefined {
+export function handoverOverCluster(id: string, gateway: GatewayState): LabelHandover | undefined {
   const ring = clusterRings(gateway).find((one) => one.id === id);
   return ring?.isOutdated ? undefined : ring?.labelHandover;
 }
 
 /** Omits the fields that only the GossipRing has. */
-function showSignal({ name, state, text, peers, since, findings }: ShownSignal): ShownSignal {
+function showSignal({ name, state, text, peers, since, findings }: ReportedSignal): ReportedSignal {
   return { name, state, text, peers, since, findings };
 }
 

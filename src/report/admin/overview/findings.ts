@@ -23,7 +23,7 @@ export function showFinding(finding: Finding, isListed: boolean): ShownFinding {
 export function aboutFindings(
   all: readonly Finding[],
   said?: Verdict,
-): Required<Pick<RingOverview, 'findings' | 'problems' | 'notes'>> {
+): Pick<RingOverview, 'problems' | 'notes'> & { readonly findings: readonly ShownFinding[] } {
   const findings = groups(all, ({ code }) => code)
     .flatMap((alike): readonly Finding[] => {
       const { code, level } = alike[0];

@@ -1,4 +1,4 @@
-/** Puts the overview (model.ts) together from its parts. */
+/** Puts the overview (control/api/overview.ts) together from its parts. */
 
 import type { FenceState } from '../../../control/fence/state.ts';
 import { countAlive } from '../../../control/ring/members.ts';

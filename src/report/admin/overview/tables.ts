@@ -8,7 +8,7 @@ import type { Objection } from '../../../control/adoption/readiness/readiness.ts
 import type { ClassifiedMember } from '../../../control/ring/members.ts';
 import { isBehindOtherFence } from '../../../control/ring/members.ts';
 import { lastReceivedMs } from '../../../control/ring/report.ts';
-import type { RejectionRow as Rejected } from '../../../control/telemetry/recent-rejections.ts';
+import type { RejectionRow } from '../../../control/telemetry/recent-rejections.ts';
 import { isAliveOrSuspect } from '../../../core/gossip/members.ts';
 import type { PeerRecord } from '../../../core/gossip/peers.ts';
 import { REASON_SENTENCES } from '../../../core/policy/reason.ts';
@@ -18,7 +18,7 @@ import { unreachableMembers } from '../../findings/of-reachability.ts';
 import type { RingReading } from '../../findings/reading.ts';
 import { bounded, compareText, naturalKey, sum } from '../../findings/words.ts';
 import { time } from '../http.ts';
-import type { Bounded, LastTime, MemberRow, PeerRow, RejectionRow, RingOverview } from './model.ts';
+import type { Bounded, LastTime, MemberRow, PeerRow, RingOverview, ShownRejection } from './model.ts';
 
 const REJECTIONS_MAX = 50;
 
@@ -150,8 +150,8 @@ function labelStateOf(record: PeerRecord): PeerRow['labelState'] {
   return lastMs === record.lastForeignMs ? 'foreign' : lastMs === record.lastOwnMs ? 'own' : 'none';
 }
 
-function rejectionsOf(ring: RingReading, nameAt: NameAt): Bounded<RejectionRow> {
-  const idOf = ({ peer, direction, kind, reason, wouldRejectAt }: Rejected) =>
+function rejectionsOf(ring: RingReading, nameAt: NameAt): Bounded<ShownRejection> {
+  const idOf = ({ peer, direction, kind, reason, wouldRejectAt }: RejectionRow) =>
     `${peer.address} ${direction} ${kind} ${reason} ${wouldRejectAt ?? 'rejected'}`;
   const newestFirst = ring.fences.flatMap(({ rejections }) => rejections).sort((a, b) => b.lastMs - a.lastMs);
   return bounded(groups(newestFirst, idOf), REJECTIONS_MAX, (rows) => {

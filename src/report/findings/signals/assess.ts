@@ -1,7 +1,7 @@
 /** Decides from the signals whether a ring is healthy. */
 import { wallTime } from '../../../base/process/clock.ts';
+import type { ReportedSignal } from '../../../control/api/summaries.ts';
 import { isPresent } from '../../../control/ring/members.ts';
-import type { ReportedSignal } from '../../../control/telemetry/gateway-state.ts';
 import { type Finding, found, ranked } from '../finding.ts';
 import type { RingReading } from '../reading.ts';
 import { isoSeconds } from '../words.ts';

@@ -1,6 +1,7 @@
 /** Links signals and findings, as the table of findings describes, and reports the signals that nothing explains. */
+
+import type { ReportedFinding, ReportedSignal } from '../../../control/api/summaries.ts';
 import { ABSENT_AFTER_MS } from '../../../control/health/absent-members.ts';
-import type { ReportedFinding, ReportedSignal } from '../../../control/telemetry/gateway-state.ts';
 import { type Finding, found, rowOf } from '../finding.ts';
 import type { FindingCode } from '../table.ts';
 import { utcText } from '../words.ts';

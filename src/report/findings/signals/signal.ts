@@ -2,7 +2,7 @@
  * The signals that decide whether a ring is healthy. Each measures a symptom, whatever its cause. Findings explain
  * them. Their names and states are part of the API.
  */
-import type { ReportedSignal } from '../../../control/telemetry/gateway-state.ts';
+import type { ReportedSignal } from '../../../control/api/summaries.ts';
 
 export const SIGNAL_NAMES = ['members', 'exchanges', 'stability', 'harm', 'coverage', 'freshness'] as const;
 export type SignalName = (typeof SIGNAL_NAMES)[number];

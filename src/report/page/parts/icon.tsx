@@ -1,6 +1,6 @@
 /** The web UI's icons. Each kind of problem has its own shape, so that users need not rely on colour. */
 import type { VNode } from 'preact';
-import type { Advice, ForeignTraffic, StageName, Verdict } from '../../admin/overview/model.ts';
+import type { Advice, ForeignTraffic, Stage, Verdict } from '../../admin/overview/model.ts';
 
 /** SVG paths for shapes with the centre `x`, `y` and the radius `r`. */
 export const OUTLINES = {
@@ -47,7 +47,7 @@ export interface IconProps {
   readonly tone?: 'own' | 'foreign' | 'soft' | undefined;
   readonly style?: 'filled' | 'thick' | undefined;
   /** Draws the outline in the line style of the given stage. The styles range from dotted to solid. */
-  readonly line?: StageName;
+  readonly line?: Stage;
 }
 
 export function Icon({ shape, tone, style, line }: IconProps): VNode {

@@ -4,7 +4,7 @@
  */
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
-import type { NextStep } from '../../admin/overview/model.ts';
+import type { ErrorResponse, NextStep, RingChange } from '../../admin/overview/model.ts';
 import { Command } from '../parts/command.tsx';
 
 const ANSWER_TIMEOUT_MS = 30_000;
@@ -70,14 +70,8 @@ export function Advance({ next, isNextAction, takesToken, isLive }: AdvanceProps
   );
 }
 
-/**
- * The response to `POST /api/v1/stage`. It has either an error for the whole request, or a result for each fence of the
- * ring.
- */
-interface StageAnswer {
-  readonly error?: string;
-  readonly fences?: readonly { readonly fence: string; readonly error?: string }[];
-}
+/** Either an error for the whole request, or a result for each fence of the ring, or neither for a single fence. */
+type StageResponse = Partial<ErrorResponse & RingChange>;
 
 async function requestStage({ to, request }: NextStep, token: string): Promise<Outcome> {
   if (!/^[!-~]+$/.test(token)) return { kind: 'failed', text: 'The token must be printable ASCII without spaces.' };
@@ -99,7 +93,7 @@ async function requestStage({ to, request }: NextStep, token: string): Promise<O
   }
 }
 
-function refusalOf({ ok, status }: Response, { error, fences }: StageAnswer): string | undefined {
+function refusalOf({ ok, status }: Response, { error, fences }: StageResponse): string | undefined {
   if (!ok || error !== undefined) return `Refused: ${error ?? `HTTP ${status}`}`;
   if (fences === undefined) return undefined;
   if (fences.length === 0) return 'This ring no longer has a fence here.';

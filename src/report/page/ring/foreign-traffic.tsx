@@ -1,6 +1,6 @@
 /** Shows the traffic that was or would be rejected, live and grouped by reason. */
 import type { VNode } from 'preact';
-import type { RejectionRow, RingOverview } from '../../admin/overview/model.ts';
+import type { RingOverview, ShownRejection } from '../../admin/overview/model.ts';
 import { count, number } from '../format.ts';
 import { FOREIGN_TRAFFIC_ICONS } from '../parts/icon.tsx';
 import { FirstRows, Name, Section, Who } from '../parts/text.tsx';
@@ -53,13 +53,13 @@ export function ForeignTrafficSection({
  * Puts the rows with recent traffic first, sorted by the time of their first frame. If they were sorted by their last
  * frame, the rows would swap places with each new frame.
  */
-function inSteadyOrder(rows: readonly RejectionRow[]): RejectionRow[] {
+function inSteadyOrder(rows: readonly ShownRejection[]): ShownRejection[] {
   const newestMs = Math.max(...rows.map(({ last }) => Date.parse(last)));
-  const restMs = ({ last }: RejectionRow) => Math.max(COUNTING_MS, newestMs - Date.parse(last));
+  const restMs = ({ last }: ShownRejection) => Math.max(COUNTING_MS, newestMs - Date.parse(last));
   return rows.toSorted((a, b) => restMs(a) - restMs(b) || b.first.localeCompare(a.first) || a.id.localeCompare(b.id));
 }
 
-function Rejection({ row }: { readonly row: RejectionRow }): VNode {
+function Rejection({ row }: { readonly row: ShownRejection }): VNode {
   const { label, direction, kind, wouldRejectAt, why, excerpt } = row;
   return (
     <li>

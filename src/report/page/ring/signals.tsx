@@ -1,6 +1,6 @@
 /** The signals that decide whether a ring is healthy, and what the ones that are not good have seen. */
 import type { VNode } from 'preact';
-import type { ShownSignal } from '../../admin/overview/model.ts';
+import type { ReportedSignal } from '../../admin/overview/model.ts';
 import { Icon, type IconProps } from '../parts/icon.tsx';
 import { Ago } from '../parts/time.tsx';
 import { detailText, needsAttention, stateText, unmeasuredTexts } from '../signal-text.ts';
@@ -13,7 +13,7 @@ const ICONS: ReadonlyMap<string, IconProps> = new Map([
 const UNKNOWN_ICON: IconProps = { shape: 'question' };
 
 interface SignalsProps {
-  readonly signals: readonly ShownSignal[];
+  readonly signals: readonly ReportedSignal[];
   /** The other text on the screen. Its sentences are not repeated. */
   readonly shown: string;
 }

@@ -4,9 +4,11 @@ import t from 'tap';
 import type { Block } from '../../../../src/base/terminal/layout.ts';
 import { Refusal } from '../../../../src/base/terminal/print.ts';
 import { effectsOfChange, reasonsForRefusal } from '../../../../src/commands/cli/stage/objections.ts';
+import { objection } from '../../../control/api/samples.ts';
 
-const about = (name: string, code: string, text: string) => ({ code, name, address: '10.0.0.2', port: 7946, text });
-const WAIT = { code: 'window_short', name: null, address: null, port: null, text: 'the fence must wait' };
+const about = (name: string, code: string, text: string) =>
+  objection({ code, name, address: '10.0.0.2', port: 7946, text });
+const WAIT = objection({ code: 'window_short', text: 'the fence must wait' });
 const ROWS = [
   { cuts: [], unknown: [WAIT, about('b', 'not_asked_yet', 'was not probed'), about('c', 'not_heard', 'is silent')] },
   {

@@ -3,16 +3,17 @@ import t from 'tap';
 import { withoutResolvedObjections } from '../../../../src/commands/cli/stage/resolved-objections.ts';
 import type { ObjectionCode } from '../../../../src/control/adoption/readiness/readiness.ts';
 import type { Stage } from '../../../../src/core/policy/stage.ts';
+import { fenceResult, objection } from '../../../control/api/samples.ts';
 
 /** Whether a's objection about `name` is still reported after b's fence changed from `from` to `stage`. */
 function remains(code: ObjectionCode, from: Stage, stage: Stage, name = 'b'): boolean {
-  const cuts = [{ code, name }];
+  const cuts = [objection({ code, name })];
   const [row] = withoutResolvedObjections([
-    { member: 'a', from: 'observe', stage, cuts },
-    { member: 'b', from, stage },
-    { member: null, from, stage },
+    fenceResult({ member: 'a', from: 'observe', stage, cuts }),
+    fenceResult({ member: 'b', from, stage }),
+    fenceResult({ member: null, from, stage }),
   ]);
-  return JSON.stringify(row?.['cuts']) === JSON.stringify(cuts);
+  return JSON.stringify(row?.cuts) === JSON.stringify(cuts);
 }
 
 t.test("an objection is dropped if the change of the member's own fence resolves it", async (t) => {

@@ -182,7 +182,7 @@ t.test('an answer that does not show an open stage opens nothing', async (t) => 
   t.equal(code, 1);
   matches(t, stdout, /^e-1 127\.0\.0\.5: label -> observe$/m);
   t.strictSame(stderr.slice(0, -1), [
-    'FAILED  b-1 127.0.0.2: it reports stage none',
+    'FAILED  b-1 127.0.0.2: its response is invalid',
     'FAILED  c-1 127.0.0.3: it reports stage enforce',
     'FAILED  d-1 127.0.0.4: stuck',
   ]);

@@ -2,8 +2,9 @@
 import type { Test } from 'tap';
 import t from 'tap';
 import { render } from '../../../../src/base/terminal/layout.ts';
-import type { Fields } from '../../../../src/commands/cli/client/admin.ts';
 import { gatewayParts } from '../../../../src/commands/cli/status/gateway.ts';
+import { readResponse } from '../../../../src/control/api/read.ts';
+import { type GatewayStatus, statusResponseSchema } from '../../../../src/control/api/status.ts';
 import { startAdmin } from '../../../../src/report/admin/server.ts';
 import { matches } from '../../../matches.ts';
 import { fenceOf, gatewayState, podState } from '../../../report/admin/gateway-state.ts';
@@ -24,8 +25,11 @@ async function serve(t: Test, ...fences: ReturnType<typeof fenceOf>[]) {
   return (...args: string[]) => ringfence([...args, '--admin', `http://127.0.0.1:${admin.address.port}`]);
 }
 
-const formatGateway = (gateway: Fields, nowMs: number) =>
-  render(gatewayParts(gateway, undefined, {}, nowMs).flatMap((part) => [...part, '']));
+/** `gateway` is read as the command reads it, so it may lack the fields that a test does not care about. */
+function formatGateway(gateway: object, nowMs: number): string {
+  const status = readResponse(statusResponseSchema, { gateway, fences: [] });
+  return render(gatewayParts(status?.gateway as GatewayStatus, undefined, {}, nowMs).flatMap((part) => [...part, '']));
+}
 
 const A: readonly [string, string] = ['a', '10.0.0.1'];
 const B: readonly [string, string] = ['b', '10.0.0.2'];
@@ -185,7 +189,7 @@ t.test('a node full of pods fits a screen, and what is odd is said at all', asyn
 
 t.test('frames that passed at an earlier stage are told in the past tense', async (t) => {
   const rejected = { shown: [{ address: '10.0.0.9', wouldRejectAt: 'accept' }] };
-  const textAt = (stages: Fields): string => String(formatGateway({ rings: [{ name: 'one', stages, rejected }] }, 0));
+  const textAt = (stages: object): string => String(formatGateway({ rings: [{ name: 'one', stages, rejected }] }, 0));
   matches(t, textAt({ enforce: 1 }), /allowed .*; allowed before the ring reached accept/);
   matches(t, textAt({ observe: 1, accept: 1 }), /allowed .*; stage accept will reject it/);
 });

@@ -4,6 +4,8 @@ import { createServer } from 'node:http';
 import t, { type Test } from 'tap';
 import { render } from '../../../../src/base/terminal/layout.ts';
 import { signalFields } from '../../../../src/commands/cli/client/signals.ts';
+import { briefOverviewSchema } from '../../../../src/control/api/overview.ts';
+import { readResponse } from '../../../../src/control/api/read.ts';
 import { startAdmin } from '../../../../src/report/admin/server.ts';
 import { fenceAt, row } from '../../../control/adoption/readiness/evidence-rows.ts';
 import { changed } from '../../../control/fence/state-kit.ts';
@@ -98,7 +100,10 @@ t.test('a gateway shows the signals of a ring that runs only on other nodes', as
 });
 
 t.test('missing, malformed and unknown signals', async (t) => {
-  const printed = (signals: unknown) => render(signalFields({ signals }, 7, { shown: '' }));
+  const printed = (signals: unknown): string => {
+    const overview = readResponse(briefOverviewSchema, { rings: [{ id: RING, verdict: { head: '' }, signals }] });
+    return render(signalFields(overview?.rings[0], 7, { shown: '' }));
+  };
   for (const signals of [undefined, null, 'x', [], [null, 7, { name: 'members' }]]) t.equal(printed(signals), '');
   const later = printed([{ name: 'later', state: 'very_odd', since: 'never', text: {}, peers: ['a\u202e', {}] }]);
   t.equal(later, '  signals later: very odd. Involved: a?.');

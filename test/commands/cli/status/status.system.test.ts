@@ -141,7 +141,7 @@ t.test('answers of other versions and of other programs', async (t) => {
   matches(t, await call('status'), { code: 0, stdout: /not reported/ });
   matches(t, await call('status', '--fleet'), { code: 1, stderr: /returned HTTP 404/ });
   answer = odd;
-  matches(t, await call('status'), { code: 0, stdout: /^ {2}next {11}undefined is unknown$/m });
+  matches(t, await call('status'), { code: 0, stdout: /^ {2}since {10}\? \(api\)$/m });
   for (const wrong of [null, [], { fences: 7 }, { fences: [null] }, { fences: [{ name: 1, stage: 'label' }] }]) {
     adoption = wrong;
     matches(t, await call('status', '--fleet'), {
@@ -182,5 +182,5 @@ t.test('answers of other versions and of other programs', async (t) => {
   matches(t, stdout, /^ {2}unknown {2}x $/m);
   matches(t, stdout, /^ {2}and 3 more$/m);
   matches(t, stdout, /^ {2}m{75}\.\.\.\n +address: \[fd00::1\]:7946;/m);
-  matches(t, stdout, /^and 6 more members$/m);
+  matches(t, stdout, /^and 8 more members$/m);
 });

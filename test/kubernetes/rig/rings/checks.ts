@@ -1,7 +1,7 @@
 /** What must be true of a cluster's rings and gateways, by the words of the members and of the status. */
 import type { Test } from 'tap';
+import type { Status } from '../../../../src/control/api/status.ts';
 import type { Stage } from '../../../../src/core/policy/stage.ts';
-import type { Status } from '../../../../src/report/admin/status.ts';
 import { eventually } from '../../../interop/peers.ts';
 import { PATIENCE_MS } from '../../../lab/process.ts';
 import { isStarvedDuring } from '../../../lab/starvation.ts';

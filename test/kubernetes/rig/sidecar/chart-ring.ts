@@ -1,7 +1,7 @@
 /** A ring with the labels, ports and roles of tempo-distributed, in which every pod gets a sidecar from `ringfence inject`. */
 import type { Test } from 'tap';
+import type { Status } from '../../../../src/control/api/status.ts';
 import type { Overview } from '../../../../src/report/admin/overview/model.ts';
-import type { Status } from '../../../../src/report/admin/status.ts';
 import { onlyAlerts, testRules } from '../../../deploy/promtool.ts';
 import { eventually } from '../../../interop/peers.ts';
 import { type Component, GOSSIP_PORT, labelsOf, memberLabelsOf, portsOf, TEMPO } from '../../../lab/chart-shapes.ts';

@@ -1,0 +1,74 @@
+/**
+ * The HTTP side of the admin API's clients: URLs, limits and one-line error messages. It loads no schema, because
+ * `ringfence await` uses it in the init container of every pod.
+ */
+
+import { CliError, EXIT, oneLine } from '../../../base/process/exit.ts';
+import { DEFAULT_ADMIN } from '../../../report/admin/http.ts';
+
+/** The default timeout. It is short because the API responds from memory. */
+export const TIMEOUT_MS = 5_000;
+
+/**
+ * The response size limit. It is large enough for the response from a gateway with 100 fences in a ring of 300 members.
+ */
+export const ANSWER_MAX_BYTES = 32 * 1024 * 1024;
+
+export interface AdminPath {
+  /** The URL of the admin API. */
+  readonly admin: string;
+  readonly path: string;
+}
+
+/**
+ * Calls a plain-text health endpoint, as a kubelet probe does. Resolves with the reason for a failure, or undefined on
+ * success.
+ */
+export async function probeAdmin(call: AdminPath): Promise<string | undefined> {
+  const url = targetOf(call);
+  try {
+    const response = await fetch(url, { redirect: 'error', signal: AbortSignal.timeout(TIMEOUT_MS) });
+    const lines = (await readBounded(response)).trim().split('\n');
+    if (response.status === 200) return undefined;
+    return response.status === 503 ? lines.join('; ') : `${url.pathname} returned HTTP ${response.status}`;
+  } catch (error) {
+    return reasonOf(error, TIMEOUT_MS);
+  }
+}
+
+/** Returns the URL of a call. Throws a CliError if `admin` is not an HTTP URL. */
+export function targetOf({ admin, path }: AdminPath): URL {
+  const base = URL.canParse(admin) ? new URL(admin) : undefined;
+  if (base === undefined || !/^https?:$/.test(base.protocol)) {
+    throw new CliError(EXIT.usage, [`ringfence: --admin must be an http URL such as ${DEFAULT_ADMIN}`]);
+  }
+  return new URL(path, base);
+}
+
+export function fail(url: URL, why: string, cause?: unknown): CliError {
+  return new CliError(EXIT.failure, [lineOf(url, why)], { cause });
+}
+
+export function lineOf(url: URL, why: string): string {
+  return `ringfence: ${url.origin}${url.pathname}: ${oneLine(why)}`;
+}
+
+export async function readBounded(response: Response): Promise<string> {
+  const chunks: Uint8Array[] = [];
+  let size = 0;
+  for await (const chunk of (response.body ?? []) as AsyncIterable<Uint8Array>) {
+    size += chunk.length;
+    if (size > ANSWER_MAX_BYTES) throw new Error(`the response is larger than ${ANSWER_MAX_BYTES} bytes`);
+    chunks.push(chunk);
+  }
+  return Buffer.concat(chunks).toString('utf8');
+}
+
+export function reasonOf(error: unknown, timeoutMs: number): string {
+  if (!(error instanceof Error)) return String(error);
+  if (error.name === 'TimeoutError') return `no response within ${Math.round(timeoutMs)} ms`;
+  const { cause } = error;
+  if (!(cause instanceof Error)) return error.message;
+  const code = (cause as NodeJS.ErrnoException).code;
+  return code === 'ECONNREFUSED' ? 'connection refused: is the fence running?' : cause.message || String(code);
+}

@@ -1,0 +1,114 @@
+/** `GET /api/v1/adoption`: each fence's stage, which stage changes are safe, and which members block each one. */
+import * as z from 'zod';
+import {
+  boolean,
+  essential,
+  essentialString,
+  type Infer,
+  nullableStage,
+  nullableString,
+  nullableTime,
+  number,
+  optionalBoolean,
+  optionalString,
+  stage,
+  string,
+  strings,
+  time,
+} from './fields.ts';
+import { peerFenceSchema } from './peer-fence.ts';
+import { fallbackSchema, removableSchema, sourceSchema, unlabelledSchema } from './peer-parts.ts';
+import { lastOrderSchema, objectionSchema, readinessSchema } from './steps.ts';
+
+const briefFenceSchema = peerFenceSchema.extend({
+  name: essentialString,
+  cluster: string,
+  /** Identifies the ring in a stage request. Releases that omit it use `label`. */
+  ringKey: optionalString,
+  /** What set the stage, and when. */
+  origin: string,
+  since: time,
+  auto: boolean,
+  waitsFor: nullableString,
+});
+export type BriefFence = Infer<typeof briefFenceSchema>;
+
+/** The response with `?brief=true`. */
+export const briefAdoptionSchema = z.object({
+  version: string,
+  /** Set by a gateway. */
+  node: optionalString,
+  fences: essential(z.array(briefFenceSchema)),
+});
+export type BriefAdoption = Infer<typeof briefAdoptionSchema>;
+
+/** The results of labelled pings over UDP or TCP. */
+const probeLegSchema = z
+  .object({ asked: nullableTime, answered: nullableTime, answer: nullableString, silentSince: nullableTime })
+  .nullable();
+export type AdoptionProbeLeg = Infer<typeof probeLegSchema>;
+
+const memberSchema = z.object({
+  /** The name and state are null if gossip has no member at the address. */
+  name: nullableString,
+  address: essentialString,
+  port: number.nullable().optional(),
+  state: nullableString,
+  /** Whether DNS or the API server lists the address. */
+  inDns: boolean,
+  admitted: boolean,
+  ambiguous: boolean,
+  foreignLabel: nullableString,
+  quarantined: optionalBoolean,
+  /** When the member last sent the ring's cluster label. */
+  lastOwn: nullableTime,
+  unlabelled: unlabelledSchema,
+  probe: z.object({ packet: probeLegSchema, stream: probeLegSchema }).nullable(),
+  /** The last query to the member's fence. `outcome` is `fence`, `none` or `unknown`. */
+  fence: z
+    .object({ outcome: string, stage: nullableStage, problem: nullableString, at: time, isOutdated: optionalBoolean })
+    .nullable(),
+  belongs: nullableString.optional(),
+  evidence: nullableString.optional(),
+  /** Whether the member's DSCP marks `arrive` or are `missing`. */
+  marks: nullableString.optional(),
+  /** The fence of an idle pod. */
+  idle: z.object({ stage, starting: boolean }).optional(),
+  /** Why gateways run no fence for the member's pod. The text follows the pod's name. */
+  whySkipped: optionalString,
+});
+export type AdoptionMember = Infer<typeof memberSchema>;
+
+const stepSchema = z.object({
+  to: essential(stage),
+  readiness: readinessSchema,
+  againstTotal: number,
+  against: z.array(objectionSchema),
+  notes: strings,
+});
+export type AdoptionStep = Infer<typeof stepSchema>;
+
+const fenceSchema = briefFenceSchema.extend({
+  /** Allowlisted addresses that recently sent the cluster label. They stand in for the members after a restart. */
+  labelledPeers: strings.optional(),
+  /** When the response was built. */
+  at: time,
+  next: nullableStage,
+  readyToAdvance: boolean,
+  /** One entry for each stage that the fence can move to. */
+  steps: z.array(stepSchema),
+  membersTotal: number,
+  members: z.array(memberSchema),
+  fallbacks: z.array(fallbackSchema),
+  removable: removableSchema,
+  dns: z.array(sourceSchema),
+  lastOrder: lastOrderSchema,
+});
+export type AdoptionFence = Infer<typeof fenceSchema>;
+
+export const adoptionSchema = briefAdoptionSchema.extend({
+  /** The gateways that share a ring with this gateway, according to the leader's last report. */
+  gateways: z.array(z.object({ node: string, address: essentialString, rings: strings })).optional(),
+  fences: essential(z.array(fenceSchema)),
+});
+export type Adoption = Infer<typeof adoptionSchema>;

@@ -1,0 +1,144 @@
+/** `GET /api/v1/members`: the ring according to its gossip. Text from the network is escaped. */
+import * as z from 'zod';
+import {
+  boolean,
+  type Infer,
+  nullableString,
+  nullableTime,
+  number,
+  optionalBoolean,
+  optionalString,
+  string,
+  time,
+} from './fields.ts';
+
+function truncated<Row extends z.ZodType>(row: Row): z.ZodObject<{ total: z.ZodNumber; rows: z.ZodArray<Row> }> {
+  return z.object({ total: number, rows: z.array(row) });
+}
+
+const versions = z.object({ min: number, max: number, current: number }).nullable();
+
+const memberSchema = z.object({
+  name: string,
+  address: string,
+  port: number,
+  state: string,
+  stateSince: time,
+  incarnation: number,
+  protocol: versions,
+  delegate: versions,
+  meta: string,
+  zone: nullableString,
+  role: nullableString,
+  firstSeen: time,
+  lastSeen: time,
+  lastHeard: nullableTime,
+  labelState: nullableString,
+  sealForm: nullableString,
+  /** Whether the member is the fence's own app. */
+  app: boolean,
+  fenced: boolean.nullable(),
+  outside: nullableString,
+  foreignLabel: nullableString,
+  belongs: optionalString,
+  evidence: optionalString,
+});
+export type GossipMember = Infer<typeof memberSchema>;
+
+/** The frame that mentioned a member. */
+const mentionSchema = z.object({
+  at: time,
+  text: string,
+  message: string,
+  by: string,
+  peer: string,
+  direction: string,
+  transport: string,
+  kind: string,
+  answer: boolean,
+  rejected: boolean,
+});
+export type ShownMention = Infer<typeof mentionSchema>;
+
+/** A member that was mentioned under a foreign label. */
+const sightingSchema = z.object({
+  name: string,
+  address: string,
+  port: number,
+  label: string,
+  own: boolean,
+  firstSeen: time,
+  lastSeen: time,
+  broughtBy: mentionSchema,
+});
+export type ShownSighting = Infer<typeof sightingSchema>;
+
+const kvKeySchema = z.object({
+  key: string,
+  codec: string,
+  bytes: number,
+  deleted: boolean,
+  unreadable: number,
+  firstSeen: time,
+  lastSeen: time,
+});
+export type ShownKvKey = Infer<typeof kvKeySchema>;
+
+const instanceSchema = z.object({
+  key: string,
+  id: string,
+  address: string,
+  zone: string,
+  state: string,
+  /** Unix seconds, as the hash ring instance sent them. The value may be any number, so it is not a date. */
+  heartbeat: number,
+  tokens: number,
+  outside: nullableString,
+  firstSeen: time,
+  lastSeen: time,
+});
+export type ShownInstance = Infer<typeof instanceSchema>;
+
+const alarmSchema = z.object({
+  text: string,
+  name: string,
+  address: string,
+  port: number,
+  since: time,
+  lastSeen: time,
+  label: string,
+  broughtBy: mentionSchema,
+  foreignSighting: mentionSchema,
+});
+export type ShownAlarm = Infer<typeof alarmSchema>;
+
+const warningSchema = z.object({
+  text: string,
+  kind: string,
+  outside: nullableString,
+  name: string,
+  address: string,
+  key: nullableString,
+  leaving: optionalBoolean,
+  broughtBy: nullableString.optional(),
+  since: time,
+});
+export type ShownWarning = Infer<typeof warningSchema>;
+
+const ringSchema = z.object({
+  canTellMerges: boolean,
+  warmingUp: boolean,
+  members: truncated(memberSchema),
+  foreign: truncated(sightingSchema),
+  kvKeys: truncated(kvKeySchema),
+  instances: truncated(instanceSchema),
+  alarms: truncated(alarmSchema),
+  warnings: truncated(warningSchema),
+});
+export type ShownGossip = Infer<typeof ringSchema>;
+
+export const membersSchema = z.object({
+  /** `ring` is null if the fence does not inspect gossip. */
+  fences: z.array(z.object({ name: string, ring: ringSchema.nullable() })),
+});
+export type MembersResponse = Infer<typeof membersSchema>;

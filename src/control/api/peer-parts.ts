@@ -1,0 +1,35 @@
+/** The parts that several responses use to describe a fence's peers. */
+import * as z from 'zod';
+import {
+  boolean,
+  essentialString,
+  type Infer,
+  nullableString,
+  nullableTime,
+  number,
+  optionalString,
+  string,
+  time,
+} from './fields.ts';
+
+/** A peer that used to send the cluster label, but has gone back to sending unlabelled frames. */
+export const fallbackSchema = z.object({ name: nullableString, address: essentialString, last: time });
+export type LabelFallback = Infer<typeof fallbackSchema>;
+
+/** A peer's recent unlabelled frames. */
+export const unlabelledSchema = z.object({ count: number, since: time, last: time }).nullable();
+export type UnlabelledFrames = Infer<typeof unlabelledSchema>;
+
+/** A source of the allowlist, with its last result. */
+export const sourceSchema = z.object({
+  name: essentialString,
+  lastSuccess: nullableTime,
+  problem: nullableString,
+  addresses: number,
+  /** `dns` or `pods`. */
+  kind: optionalString,
+});
+export type SourceStatus = Infer<typeof sourceSchema>;
+
+/** Whether gossip with the peers would continue without the fence. */
+export const removableSchema = z.object({ yes: boolean, why: string });
