@@ -18,7 +18,7 @@ export const VERDICTS = [
   'no_gossip',
   'well',
 ] as const;
-export type Verdict = (typeof VERDICTS)[number];
+export type CheckVerdict = (typeof VERDICTS)[number];
 
 export interface CheckFinding {
   /**
@@ -26,7 +26,7 @@ export interface CheckFinding {
    * release.
    */
   readonly code: string;
-  readonly kind: Exclude<Verdict, 'no_gossip' | 'well'>;
+  readonly kind: Exclude<CheckVerdict, 'no_gossip' | 'well'>;
   readonly text: string;
   /** Shell commands that fix the problem. The check never runs them. */
   readonly commands?: readonly string[];
@@ -45,4 +45,4 @@ export function kindOf(code: string): CheckFinding['kind'] {
   return kinds.find((kind) => kind === code || kind === rowOf({ code }).verdict) ?? 'unknown';
 }
 
-export const rankOf = (verdict: Verdict): number => VERDICTS.indexOf(verdict);
+export const rankOf = (verdict: CheckVerdict): number => VERDICTS.indexOf(verdict);

@@ -17,7 +17,7 @@ import type { FindingCode } from '../../report/findings/table.ts';
 import { judgeAdvertised } from './advertised.ts';
 import { type Cluster, type Facts, indexCluster, memberText } from './cluster.ts';
 import { peerIndexOf } from './endpoints.ts';
-import { type CheckFinding, findingOf, rankOf, type Verdict } from './finding.ts';
+import { type CheckFinding, type CheckVerdict, findingOf, rankOf } from './finding.ts';
 import { type InstanceFacts, type InstanceVerdict, judgeInstances } from './instances.ts';
 import { allAloneText } from './joining.ts';
 import { labelFindings, labelsOf } from './labels.ts';
@@ -36,7 +36,7 @@ export interface RingCheck {
   /**
    * The kind of the first finding. Without findings it is `well`, or `no_gossip` if none of the ring's pods gossips.
    */
-  readonly verdict: Verdict;
+  readonly verdict: CheckVerdict;
   /** The number of running pods that gossip, plus those that the check could not read. */
   readonly members: number;
   readonly read: number;

@@ -18,7 +18,7 @@ import { ANNOTATION_PREFIX } from '../../inputs/kubernetes/pod.ts';
 import { needsAttention } from '../../report/page/signal-text.ts';
 import { type CheckReport, checkCluster } from '../check/check.ts';
 import { connect, PROXY_URL } from '../check/connection.ts';
-import type { CheckFinding, Verdict } from '../check/finding.ts';
+import type { CheckFinding, CheckVerdict } from '../check/finding.ts';
 import { type GatewayFit, TAGGED_IMAGE } from '../check/gateway-fit.ts';
 import { kubectlForwarder } from '../check/port-forward.ts';
 import type { Removal } from '../check/removal.ts';
@@ -42,20 +42,21 @@ const CHART = new URL(import.meta.url.endsWith('.ts') ? '../../../deploy/chart' 
  * The text, colour and exit code of each verdict. The worst ring determines the exit code. Exit code 1 means that the
  * check itself failed.
  */
-const OUTCOMES: Readonly<Record<Verdict, { readonly words: string; readonly tone: Tone; readonly exit: number }>> = {
-  cut_off: { words: 'CUT OFF', tone: 'bad', exit: 2 },
-  merged: { words: 'MERGED', tone: 'bad', exit: 2 },
-  split: { words: 'SPLIT', tone: 'bad', exit: 2 },
-  partition_without_owner: { words: 'NO OWNER', tone: 'bad', exit: 2 },
-  dead_instance: { words: 'DEAD INSTANCE', tone: 'bad', exit: 2 },
-  gateways_gone: { words: 'GATEWAYS GONE', tone: 'bad', exit: 2 },
-  no_label: { words: 'NO LABEL', tone: 'warn', exit: 3 },
-  verification_off: { words: 'NOT VERIFIED', tone: 'warn', exit: 3 },
-  shared_label: { words: 'SHARED LABEL', tone: 'warn', exit: 3 },
-  unknown: { words: 'UNKNOWN', tone: 'warn', exit: 4 },
-  no_gossip: { words: 'no gossip', tone: 'dim', exit: EXIT.ok },
-  well: { words: 'healthy', tone: 'good', exit: EXIT.ok },
-};
+const OUTCOMES: Readonly<Record<CheckVerdict, { readonly words: string; readonly tone: Tone; readonly exit: number }>> =
+  {
+    cut_off: { words: 'CUT OFF', tone: 'bad', exit: 2 },
+    merged: { words: 'MERGED', tone: 'bad', exit: 2 },
+    split: { words: 'SPLIT', tone: 'bad', exit: 2 },
+    partition_without_owner: { words: 'NO OWNER', tone: 'bad', exit: 2 },
+    dead_instance: { words: 'DEAD INSTANCE', tone: 'bad', exit: 2 },
+    gateways_gone: { words: 'GATEWAYS GONE', tone: 'bad', exit: 2 },
+    no_label: { words: 'NO LABEL', tone: 'warn', exit: 3 },
+    verification_off: { words: 'NOT VERIFIED', tone: 'warn', exit: 3 },
+    shared_label: { words: 'SHARED LABEL', tone: 'warn', exit: 3 },
+    unknown: { words: 'UNKNOWN', tone: 'warn', exit: 4 },
+    no_gossip: { words: 'no gossip', tone: 'dim', exit: EXIT.ok },
+    well: { words: 'healthy', tone: 'good', exit: EXIT.ok },
+  };
 
 const FIT_SENTENCES: Readonly<Record<GatewayFit['fit'], string>> = {
   installed: 'Gateways are installed. For more detail, run: kubectl get gossiprings -A',

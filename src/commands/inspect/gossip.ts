@@ -16,7 +16,14 @@ import type { Transport } from '../../core/protocol/stream-header.ts';
 import type { Endpoint, Moment } from './capture/tcp.ts';
 import type { Findings } from './findings.ts';
 import type { Merges } from './merges.ts';
-import { type Evidence, type InstanceRow, type KeyRow, type LabelText, type MemberRow, timeText } from './report.ts';
+import {
+  type CapturedMember,
+  type Evidence,
+  type InstanceRow,
+  type KeyRow,
+  type LabelText,
+  timeText,
+} from './report.ts';
 import { LABELS_MAX } from './traffic.ts';
 
 /** The member that sent a frame, with the frame's label and time. */
@@ -139,7 +146,7 @@ export class Rings {
   }
 
   /** The members of one label's ring, or of all. */
-  members(label?: LabelText): readonly MemberRow[] {
+  members(label?: LabelText): readonly CapturedMember[] {
     return this.#select(label).flatMap(({ ring, label: own, lastMs }) =>
       ring.members(lastMs).map((member) => ({
         name: escapeText(member.name),

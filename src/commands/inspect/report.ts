@@ -14,7 +14,7 @@ export interface Report {
   readonly capture: CaptureSummary;
   readonly labels: readonly LabelRow[];
   readonly flows: readonly FlowRow[];
-  readonly members: readonly MemberRow[];
+  readonly members: readonly CapturedMember[];
   readonly keys: readonly KeyRow[];
   readonly instances: readonly InstanceRow[];
   readonly findings: readonly CaptureFinding[];
@@ -65,7 +65,7 @@ export type MessageCounts = Record<string, number>;
 /** `opened`: a gossip key decrypts the frame. `sealed`: no key does. */
 export type Encryption = 'no' | 'opened' | 'sealed';
 
-export interface MemberRow {
+export interface CapturedMember {
   readonly name: string;
   readonly address: string;
   readonly port: number;

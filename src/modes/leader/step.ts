@@ -8,7 +8,7 @@ import type { ReportedFence } from './messages.ts';
 import type { RingStatus } from './status.ts';
 import { type TargetStage, type TargetStageFacts, targetStageOf } from './target-stage.ts';
 
-export type Step = NonNullable<RingStatus['step']>;
+export type RingStageChange = NonNullable<RingStatus['step']>;
 type StepFence = Pick<
   ReportedFence,
   | 'stage'
@@ -68,7 +68,7 @@ export interface StepDecision {
    */
   readonly isSafe: boolean;
   readonly heldAt: Stage | undefined;
-  readonly step: Step | undefined;
+  readonly step: RingStageChange | undefined;
   readonly settling: Settling | undefined;
   /** How long the safety checks must keep passing before the ring advances. Set together with `settling`. */
   readonly settleMs?: number;
@@ -105,10 +105,11 @@ export function decideStep(facts: StepFacts): StepDecision {
     unresponsiveStage,
     ...fences.map(({ stage, ownStage }) => ownStage && stage),
   ]);
-  const decided = (step?: Step, settling?: Settling): StepDecision => {
+  const decided = (step?: RingStageChange, settling?: Settling): StepDecision => {
     return { stages, highestOther, target, lowestMovableStage, isSafe, heldAt, step, settling };
   };
-  const isDue = (step: Step | undefined) => step !== undefined && fences.some((fence) => needsStep(step, fence));
+  const isDue = (step: RingStageChange | undefined) =>
+    step !== undefined && fences.some((fence) => needsStep(step, fence));
 
   const closing = closeGap({ ...facts, fences }, stages, lowestOf([target?.atMost, heldAt]));
   if (isDue(closing)) return decided(closing);
@@ -169,7 +170,7 @@ function capTarget(target: TargetStage | undefined, limit: Stage | undefined): T
  * `accept` for a fence that must add or strip the cluster label between its app and the network.
  */
 export function needsStep(
-  { from, to, closesGap }: Step,
+  { from, to, closesGap }: RingStageChange,
   { stage, floor, ownStage = to }: Pick<StepFence, 'stage' | 'floor' | 'ownStage'>,
 ): boolean {
   if (isBelow(from, to)) return isBelow(stage, to) && !isBelow(ownStage, to);
@@ -187,7 +188,7 @@ function closeGap(
   { fences, otherStages, before }: StepFacts,
   stages: readonly Stage[],
   limit: Stage | undefined,
-): Step | undefined {
+): RingStageChange | undefined {
   const lowest = stages[0];
   const highest = stages.at(-1);
   const nearHighest = highest && stageBelow(highest);
@@ -208,7 +209,7 @@ function closeGap(
  * Returns the stage change that was decided earlier, unless it conflicts with the current target stage. The `closesGap`
  * flag is removed, because the leader checks for a gap of two stages afresh each time it decides.
  */
-function pendingStep(step: Step | undefined, target: TargetStage | undefined): Step | undefined {
+function pendingStep(step: RingStageChange | undefined, target: TargetStage | undefined): RingStageChange | undefined {
   if (step === undefined) return undefined;
   const { from, to, closesGap } = step;
   const isWanted = isBelow(from, to)
