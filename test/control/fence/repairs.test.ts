@@ -147,3 +147,16 @@ t.test('a fence retries the failed joins of the fence that it replaces', async (
   await pod.pass(6_000);
   t.strictSame(pod.app.names(), ['app', 'b-2']);
 });
+
+t.test('a member that a higher stage has cut off is brought back, even at observe', async (t) => {
+  const { pod, peer, fence, tables } = await splitRing(t);
+  peer.labels = [''];
+  pod.network.fences.delete(PEER);
+  gossipOf(fence).openJoins.renew(PEER, pod.clock.now(), 'native');
+  await pod.pass(60_000);
+  matches(t, fence.adoption.cutOffs(), [{ name: 'b-2', cause: { code: 'unfenced' } }]);
+  t.strictSame(tables(), APART);
+  await pod.finish(fence.adoption.machine.request({ stage: 'observe', force: true, origin: 'api', by: 'a user' }));
+  await pod.pass(30_000);
+  t.strictSame(tables(), JOINED);
+});

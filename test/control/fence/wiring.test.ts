@@ -193,3 +193,16 @@ t.test('a listen fence that sees no gossip asks its app which port it advertises
   t.equal(await requestsAfter(80_000), 2);
   t.equal(await requestsAfter(40_000), 3);
 });
+
+t.test('a fence reads the table of an app that was already running, unless the fence stops first', async (t) => {
+  const requestsOf = async (stopsAtOnce: boolean) => {
+    const pod = new MockPod(t);
+    const fence = await pod.startFence(pod.config(), { foundRunning: true });
+    gossipOf(fence).frame(appFrame({ atMs: pod.clock.now() }), undefined);
+    if (stopsAtOnce) await fence.stop();
+    await pod.pass(5_000);
+    return pod.app.received;
+  };
+  t.strictSame(await requestsOf(false), ['push/pull']);
+  t.strictSame(await requestsOf(true), []);
+});

@@ -204,3 +204,14 @@ t.test('a new owner of the address does not inherit the lost join', async (t) =>
   });
   t.equal(await after(6), '');
 });
+
+t.test('the proof of a cut-off that has ended does not count for the next one', async (t) => {
+  const { world, after } = watched(bare('ingester-8'));
+  t.equal(await after(48), 'unfenced proven');
+  world.answers = ABSENT;
+  t.equal(await after(12), '');
+  world.answers = bare('ingester-8');
+  const states = new Set<string>();
+  for (let seconds = 0; seconds < 60; seconds += 3) states.add(await after(3));
+  t.strictSame([...states], ['', 'unfenced', 'unfenced proven']);
+});

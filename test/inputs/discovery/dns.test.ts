@@ -347,3 +347,11 @@ t.test('with limits.strangerWait: 1s, a peer is admitted in time although two qu
   await until('admitted', () => admission.rules().dns.length > 0);
   t.strictSame(admission.rules().dns, ['10.0.0.1']);
 });
+
+t.test('a question that has been answered leaves no retry and no timeout behind', async (t) => {
+  const { zone, lookup, clock } = await stand(t);
+  zone.set('ring.test A', { addresses: ['10.0.0.1'] });
+  zone.set('ring.test AAAA', { addresses: ['fd00::1'] });
+  await ask(lookup);
+  t.equal(clock.planned(), 0);
+});

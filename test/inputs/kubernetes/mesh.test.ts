@@ -1,5 +1,5 @@
 import t from 'tap';
-import { readMeshSettings, whyMeshTakes } from '../../../src/inputs/kubernetes/mesh.ts';
+import { meshOf, readMeshSettings, whyMeshTakes } from '../../../src/inputs/kubernetes/mesh.ts';
 import { matches } from '../../matches.ts';
 
 const istio = (inbound: string, outbound: string) => ({
@@ -36,3 +36,28 @@ t.test('only short settings of meshes are kept', async (t) => {
   const key = 'sidecar.istio.io/status';
   t.strictSame(readMeshSettings({}, { [key]: 'x'.repeat(1_000) }), { [key]: '' });
 });
+
+t.test(
+  "each mesh is recognised by its opt-in setting and by its injector's mark, unless the pod opts out",
+  async (t) => {
+    const cases: [Record<string, string>, string | undefined][] = [
+      [{ 'sidecar.istio.io/inject': 'true' }, 'Istio'],
+      [{ 'istio-injection': 'enabled' }, 'Istio'],
+      [{ 'istio.io/rev': 'canary' }, 'Istio'],
+      [{ 'istio.io/rev': 'canary', 'istio-injection': 'disabled' }, undefined],
+      [{ 'istio-injection': 'enabled', 'sidecar.istio.io/inject': 'false' }, undefined],
+      [{ 'ambient.istio.io/redirection': 'enabled' }, 'Istio ambient'],
+      [{ 'linkerd.io/inject': 'ingress' }, 'Linkerd'],
+      [{ 'linkerd.io/proxy-version': 'edge' }, 'Linkerd'],
+      [{ 'linkerd.io/inject': 'disabled' }, undefined],
+      [{ 'kuma.io/sidecar-injection': 'enabled' }, 'Kuma'],
+      [{ 'kuma.io/sidecar-injected': 'true' }, 'Kuma'],
+      [{ 'kuma.io/sidecar-injection': 'disabled' }, undefined],
+      [{ 'consul.hashicorp.com/connect-inject': 'true' }, 'Consul'],
+      [{ 'consul.hashicorp.com/connect-inject-status': 'injected' }, 'Consul'],
+      [{ 'consul.hashicorp.com/connect-inject': 'true', 'consul.hashicorp.com/transparent-proxy': 'false' }, undefined],
+    ];
+    for (const [labels, name] of cases)
+      t.equal(meshOf(readMeshSettings(labels, {}))?.name, name, JSON.stringify(labels));
+  },
+);

@@ -157,3 +157,9 @@ t.test('a discarded pod file is not written again when the gateway ends', async 
   await cluster.stop();
   t.strictSame(readdirSync(t.testdirName), []);
 });
+
+t.test('listed EndpointSlices replace those of the pod file', async (t) => {
+  const pods = [{ namespace: 'default', name: 'gone', addresses: ['10.0.0.9'] }];
+  const { known } = await start(t, [], { slices: [{ uid: 's', service: 'default/tempo', pods }] });
+  t.strictSame(known?.slices, []);
+});

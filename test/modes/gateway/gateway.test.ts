@@ -422,3 +422,12 @@ t.test('without the API server, the fence of a pod on another node confirms its 
   world.isClusterCurrent = true;
   t.strictSame(await addressesAfter('10.0.1.1'), ['fd00::2', '10.0.1.1'], 'it moves again before it is reported');
 });
+
+t.test('a terminating pod keeps its rules when it leaves the list, because its app may still gossip', async (t) => {
+  const { after, world, spaces } = setUp(t);
+  const list = (...pods: Pod[]) => after(() => Object.assign(world, { pods }));
+  spaces.set('ns-a', '10.0.0.1');
+  await list(pod('a', '10.0.0.1'));
+  await list(pod('a', '10.0.0.1', { leaving: true }));
+  t.equal((await list()).at(-1), 'leave ns-a');
+});

@@ -147,3 +147,31 @@ t.test('a new warning is logged, and recorded as an Event', async (t) => {
   t.strictSame(await writesDuring(3 * ROUND_MS), ['POST gossiprings', 'PUT status', 'POST events']);
   matches(t, cluster.lines, [/^warn tempo: .*a module is missing/]);
 });
+
+t.test(
+  'a message with a new meaning is written at once, and one with new numbers only every five minutes',
+  async (t) => {
+    const { cluster, fence, writesDuring, status } = lead();
+    const objectWith = (key: string, text: string) => {
+      const next = {
+        to: 'accept' as const,
+        isUnsafe: true,
+        against: [text],
+        againstTotal: 1,
+        objections: [{ key, cuts: true }],
+      };
+      cluster.report = { node: 'n1', rings: [reportedRing([{ ...fence, isSafe: false }], { next })], waiting: [] };
+    };
+    const shownAfter = async (ms: number) => {
+      await writesDuring(ms);
+      return status()?.next?.against;
+    };
+    objectWith('a', 'a was rejected once');
+    t.strictSame(await shownAfter(2 * ROUND_MS), ['a was rejected once']);
+    objectWith('b', 'b was rejected once');
+    t.strictSame(await shownAfter(2 * ROUND_MS), ['b was rejected once']);
+    objectWith('b', 'b was rejected twice');
+    t.strictSame(await shownAfter(2 * ROUND_MS), ['b was rejected once']);
+    t.strictSame(await shownAfter(300_000), ['b was rejected twice']);
+  },
+);

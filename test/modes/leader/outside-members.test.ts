@@ -1,5 +1,13 @@
 import t from 'tap';
-import { type AllowlistFacts, decideAllowlistStatus } from '../../../src/modes/leader/outside-members.ts';
+import type { Evidence } from '../../../src/control/adoption/readiness/evidence.ts';
+import type { PodDirectory } from '../../../src/core/gossip/merge/pod-directory.ts';
+import {
+  type AllowlistFacts,
+  decideAllowlistStatus,
+  findOutsideMembers,
+} from '../../../src/modes/leader/outside-members.ts';
+import { row, situation } from '../../control/adoption/readiness/evidence-rows.ts';
+import { fenceState } from '../../control/fence/state-kit.ts';
 
 const [NONE, SOME, STRICT] = [{ outsideMembers: [] }, { outsideMembers: ['192.0.2.1'] }, { needsListing: true }];
 const decide = (change: Partial<AllowlistFacts>) =>
@@ -23,4 +31,29 @@ t.test('both results last', async (t) => {
   t.strictSame(decide({ before: SOME, reports: [{}] }), SOME, 'over a restart');
   t.strictSame(decide({ before: STRICT, reports: [SOME] }), STRICT, 'a later sender opens nothing');
   t.strictSame(decide({ reports: [STRICT, SOME] }), STRICT, 'nor does a deleted object');
+});
+
+t.test("a member outside the allowlist is found, unless its address is a pod's outdated one", async (t) => {
+  const outsideWith = (member: Partial<Evidence>, pods: readonly object[] = [], recorded?: string[]) => {
+    const known = situation([row({ address: '192.0.2.1', ...member })], { stage: 'observe', tableMs: 1 });
+    const { fence } = fenceState({
+      adoption: {
+        own: { has: () => false, port: 7946 },
+        machine: { stage: () => 'observe' },
+        admission: { namedBy: (address) => (address.startsWith('10.') ? 'listing' : undefined) },
+        evidence: { situation: () => known },
+      },
+    });
+    const directory = { at: () => pods } as unknown as PodDirectory;
+    return findOutsideMembers([{ ...fence, env: { ...fence.env, pods: directory } }], recorded);
+  };
+  const podAt = (listing: string, isPrevious = false) => [{ address: '192.0.2.1', pod: { listing }, isPrevious }];
+  t.strictSame(outsideWith({}), ['192.0.2.1']);
+  t.strictSame(outsideWith({ address: '10.0.0.1' }), []);
+  t.strictSame(outsideWith({ state: 'dead' }), []);
+  t.strictSame(outsideWith({ hasRecentOwnLabel: false }), [], 'at observe, only the label would keep it in');
+  t.strictSame(outsideWith({}, podAt('placed')), ['192.0.2.1']);
+  t.strictSame(outsideWith({}, podAt('placed', true)), []);
+  t.strictSame(outsideWith({}, podAt('unlisted')), []);
+  t.strictSame(outsideWith({ state: 'dead' }, [], ['192.0.2.7', '10.0.0.7']), ['192.0.2.7'], 'a recorded one stays');
 });

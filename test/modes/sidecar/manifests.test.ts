@@ -218,3 +218,10 @@ t.test("a workload that is left out is warned of if it runs the members' image, 
     /^Deployment pager GETS NO FENCE, but belongs to a second ring .* ringfence\.dev\/cluster: "\{app/,
   ]);
 });
+
+t.test("a Role that has the injector's name, but not its annotation, is never removed", async (t) => {
+  const objects = objectsOf(rewrite([workload()]).text);
+  delete objects[1].metadata.annotations;
+  t.strictSame(kinds(rewrite(objects, { uninject: true }).text), ['Deployment', 'Role']);
+  t.strictSame(kinds(rewrite([...objects, service()]).text), ['Deployment', 'Role', 'Service']);
+});

@@ -1,6 +1,7 @@
 import fc from 'fast-check';
 import t from 'tap';
 import { stringify } from 'yaml';
+import { applySplices, insertion, removal } from '../../../src/modes/sidecar/manifests/source.ts';
 import { containing, matches, throws } from '../../matches.ts';
 import { PROPERTY } from '../../property.ts';
 import { member, objectsOf, rewrite, workload } from './pods.ts';
@@ -75,3 +76,11 @@ t.test('bad input is refused with its place and cause', async (t) => {
   for (const [text, message] of cases)
     throws(t, () => rewrite(text), { name: 'ManifestError', message }, message.source);
 });
+
+t.test(
+  'edits apply in the order of their positions, and an insertion precedes a removal at its position',
+  async (t) => {
+    const edits = [insertion(5, '!'), removal(1, 3), insertion(1, '<'), insertion(1, '>'), insertion(0, '^')];
+    t.equal(applySplices('abcdef', edits), '^a<>de!f');
+  },
+);
