@@ -206,3 +206,15 @@ t.test('a fence reads the table of an app that was already running, unless the f
   t.strictSame(await requestsOf(false), ['push/pull']);
   t.strictSame(await requestsOf(true), []);
 });
+
+t.test('the refresh before a stage change replaces the responses of the last round of probes', async (t) => {
+  const pod = new MockPod(t);
+  const peer = pod.addPeer('b-2', PEER, { stage: 'observe' });
+  pod.app.meet(peer);
+  const fence = await pod.startFence(pod.config({ stage: 'accept' }));
+  pod.showAppTable(fence);
+  await pod.pass(15_000);
+  pod.network.fences.set(PEER, [fenceOfPeer('b-2', { stage: 'accept' })]);
+  await pod.finish(fence.adoption.machine.refresh({ stage: 'label', force: false, origin: 'api', by: 'a user' }));
+  matches(t, fence.adoption.evidence.evidence(), [{ name: 'b-2', fence: { stage: 'accept' } }]);
+});

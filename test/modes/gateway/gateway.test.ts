@@ -431,3 +431,22 @@ t.test('a terminating pod keeps its rules when it leaves the list, because its a
   await list(pod('a', '10.0.0.1', { leaving: true }));
   t.equal((await list()).at(-1), 'leave ns-a');
 });
+
+t.test('only a few pods get their fences at the same time, and the others follow', async (t) => {
+  const { after, world, spaces, clock, fences } = setUp(t);
+  const pods = Array.from({ length: 20 }, (_, i) => pod(`p${i}`, `10.0.0.${i}`));
+  for (const { name, addresses } of pods) spaces.set(name, addresses.join());
+  world.opensAfter = new Promise((resolve) => clock.after(100, resolve));
+  const opened = await after(() => Object.assign(world, { pods }));
+  t.ok(opened.length > 0 && opened.length < pods.length / 2, `${opened.length} at once`);
+  for (let seconds = 0; seconds < 20 && fences.size < pods.length; seconds++) {
+    await clock.pass(1_000);
+    await after(() => {});
+  }
+  t.equal(fences.size, pods.length);
+  world.opensAfter = new Promise((resolve) => clock.after(10_000, resolve));
+  await after(() => Object.assign(world, { isPortTaken: true }));
+  await clock.pass(3_000);
+  t.equal(pods.length - fences.size, opened.length, 'the same limit applies when the fences are replaced');
+  await clock.pass(10_000);
+});

@@ -52,6 +52,8 @@ export function setUp(t: Test, written = '', kept = new AppNamings(), isCoordina
     isClusterCurrent: true,
     /** Responds to a request for a pod by name, with the API objects that have the name. */
     podsNamed: (): Promise<object[]> => Promise.reject(new Error('the API server is down')),
+    /** Each guard waits for this before it opens. */
+    opensAfter: undefined as Promise<void> | undefined,
     fails: undefined as string | undefined,
   };
   const podLists = createPodLists(clock);
@@ -95,6 +97,7 @@ export function setUp(t: Test, written = '', kept = new AppNamings(), isCoordina
       [world.start] = starts.values();
       if (world.fails !== undefined) throw new StartError(world.code, world.fails);
       done.push(`open ${file} ${fences.map(({ cluster }) => cluster).join()}`);
+      if (world.opensAfter !== undefined) await world.opensAfter;
       const { isPortTaken } = world;
       return {
         ...fakeGuard(file, isPortTaken ? [] : fences, done, podLists, world.stage),
