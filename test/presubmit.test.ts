@@ -183,6 +183,22 @@ t.test("the server and the web UI import only the types of the admin API's contr
   );
 });
 
+t.test('each exported name has one meaning', async (t) => {
+  const declaration = /^export (?:async )?(?:type|interface|class|function\*?|const) (\w+)/gm;
+  const filesByName = new Map<string, Set<string>>();
+  for (const file of FILES) {
+    for (const [, name = ''] of readFileSync(file, 'utf8').matchAll(declaration)) {
+      filesByName.set(name, (filesByName.get(name) ?? new Set<string>()).add(path.relative(SRC, file)));
+    }
+  }
+  t.ok(filesByName.has('Fence'));
+  const shared = [...filesByName].filter(([, files]) => files.size > 1);
+  t.strictSame(
+    shared.map(([name, files]) => `${name}: ${[...files].join(', ')}`),
+    [],
+  );
+});
+
 t.test('every module of src has its place in the order', async (t) => {
   t.strictSame([...new Set(FILES.map(moduleOf))].sort(), [...MODULES].sort());
 });

@@ -3,7 +3,7 @@
 import t, { type Test } from 'tap';
 import type { AdoptionFence } from '../../src/control/api/adoption.ts';
 import type { Stage } from '../../src/core/policy/stage.ts';
-import { LEASE_MS } from '../../src/inputs/kubernetes/election.ts';
+import { LEADER_LEASE_MS } from '../../src/inputs/kubernetes/election.ts';
 import { ROSTER_TTL_MS } from '../../src/modes/leader/follower.ts';
 import { type Cluster, NODES, type Pod, sleep, startCluster, waitUntil } from '../kubernetes/rig/nodes/cluster.ts';
 import * as gateways from '../kubernetes/rig/nodes/gateways.ts';
@@ -122,7 +122,7 @@ function openWithoutApi(t: Test, cluster: Cluster): Promise<unknown> {
     await onNodes(
       'add table inet cut; add chain inet cut api { type filter hook forward priority 0; }; add rule inet cut api tcp dport 6443 reject with tcp reset',
     );
-    await sleep(LEASE_MS + ROSTER_TTL_MS);
+    await sleep(LEADER_LEASE_MS + ROSTER_TTL_MS);
     await gateways.ringfence(cluster, 'stage', 'observe', '--fleet', '--force', '--ring', ringName(DSKIT));
     await reach(t, cluster, DSKIT, 'observe');
     t.strictSame((await statusOf(cluster, DSKIT)).stages, ['enforce'], 'no gateway could write the object');

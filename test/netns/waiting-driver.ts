@@ -10,7 +10,12 @@ import { readCounters } from '../../src/core/policy/counters.ts';
 import type { FenceRules } from '../../src/proxy/contract.ts';
 import { installRules } from '../../src/proxy/transparent/kernel/intercept.ts';
 import { createLinuxEngine } from '../../src/proxy/transparent/thread/engine.ts';
-import { createSharedMemory, FenceStatus, monotonicMs, STATUS } from '../../src/proxy/transparent/thread/messages.ts';
+import {
+  createSharedMemory,
+  monotonicMs,
+  SharedFenceStatus,
+  STATUS,
+} from '../../src/proxy/transparent/thread/messages.ts';
 
 const PORTS = { port: 7946, proxyPort: 17_946, uid: 7_946 };
 const NEVER_ANSWERED = /^10\.77\.0\.([4-9]|\d\d)/;
@@ -43,7 +48,7 @@ async function wait(): Promise<void> {
         say(`asked ${address}`);
         if (NEVER_ANSWERED.test(address)) return;
         setTimeout(async () => {
-          say(`waiting ${new FenceStatus(memory).get(STATUS.waitingFrames)}`);
+          say(`waiting ${new SharedFenceStatus(memory).get(STATUS.waitingFrames)}`);
           if (address === member) await fence.takeRules(rulesWith([member]));
           fence.answered(address);
         }, Number(answerMs));

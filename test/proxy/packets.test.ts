@@ -7,7 +7,7 @@ import fc from 'fast-check';
 import t from 'tap';
 import type { FrameSource } from '../../src/core/gossip/gossip.ts';
 import { createQuarantine, NO_QUARANTINE_RULES } from '../../src/core/gossip/merge/quarantine.ts';
-import { createPeerTable, type Evidence, type PeerTable, peerTableBytes } from '../../src/core/gossip/peers.ts';
+import { createPeerTable, type PeerTable, peerTableBytes, type SentLabel } from '../../src/core/gossip/peers.ts';
 import { SENDER_FRESH_MS } from '../../src/core/gossip/read-gossip.ts';
 import { createAdmission, NO_ADMISSION_RULES } from '../../src/core/policy/admission.ts';
 import { COUNTER_BYTES, createCounters } from '../../src/core/policy/counters.ts';
@@ -542,7 +542,7 @@ type Step =
   | { readonly do: 'policy'; readonly policy: PolicySettings }
   | { readonly do: 'admit'; readonly cidr: string | undefined; readonly shared: readonly number[] }
   | { readonly do: 'wait'; readonly ms: number }
-  | { readonly do: 'learn'; readonly address: number; readonly evidence: Evidence };
+  | { readonly do: 'learn'; readonly address: number; readonly evidence: SentLabel };
 
 const index = (list: readonly unknown[]) => fc.nat({ max: list.length - 1 });
 const STEP: fc.Arbitrary<Step> = fc.oneof(
@@ -587,7 +587,7 @@ const STEP: fc.Arbitrary<Step> = fc.oneof(
     weight: 3,
     arbitrary: fc.record({
       ...{ do: fc.constant('learn' as const), address: index(ADDRESSES) },
-      evidence: fc.constantFrom<Evidence>('own', 'none', 'foreign'),
+      evidence: fc.constantFrom<SentLabel>('own', 'none', 'foreign'),
     }),
   },
 );

@@ -1,7 +1,7 @@
 /** How a ring reaches its target stage with the default timers, and how manual stage changes interact with that. */
 
 import t from 'tap';
-import { LEASE_MS } from '../../src/inputs/kubernetes/election.ts';
+import { LEADER_LEASE_MS } from '../../src/inputs/kubernetes/election.ts';
 import { ROSTER_TTL_MS } from '../../src/modes/leader/follower.ts';
 import { matches } from '../matches.ts';
 import type { CommandResult, GatewayPod } from './model/gateway.ts';
@@ -147,7 +147,7 @@ t.test('the emergency command works long after the gateways have lost the API se
   const seen = await script.play(async () => {
     await script.startAtEnforce();
     world.apiRoute.cut();
-    await world.sleep(LEASE_MS + ROSTER_TTL_MS);
+    await world.sleep(LEADER_LEASE_MS + ROSTER_TTL_MS);
     await turnOffFiltering(script, world.gateway('1'));
     const lowered = { stages: script.stages(), goal: script.goal() };
     world.apiRoute.isUp = true;

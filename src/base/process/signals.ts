@@ -3,7 +3,7 @@
  * SIGTERM, SIGINT and SIGHUP no longer terminate the process.
  */
 
-export interface Signals {
+export interface ProcessSignals {
   /** Resolves to the next signal that has not been returned yet. */
   next(): Promise<string>;
 }
@@ -17,7 +17,7 @@ const KEPT_MAX = 2;
  * Handles SIGTERM and SIGINT for the rest of the process's life. The listeners are never removed, because a signal
  * without a listener kills the process immediately, and supervisors and terminals often send two signals at once.
  */
-export function takeSignals(): Signals {
+export function takeSignals(): ProcessSignals {
   const kept: string[] = [];
   let waiter: ((signal: string) => void) | undefined;
   const take = (signal: string) => {

@@ -30,7 +30,7 @@ import { PodClient } from './pod-client.ts';
 import type { PortForwarder } from './port-forward.ts';
 import { MemberReader } from './read-members.ts';
 import { INSTALLATIONS, type Removal, removalOf } from './removal.ts';
-import { peerKey, peersOf } from './rings.ts';
+import { peerKey, podPortsOf } from './rings.ts';
 import { readLeases, sortByAge } from './status-age.ts';
 import { findStrays, sortStrays } from './strays.ts';
 import { commandFor, type Target } from './target.ts';
@@ -162,7 +162,7 @@ export async function checkCluster(options: CheckOptions): Promise<CheckReport> 
   });
   await withDeadline(clock, endMs - clock.now(), (deadline) =>
     inLanes(rings, HASH_RINGS.lanes, async (ring) => {
-      const members = peersOf(ring).flatMap((peer) => {
+      const members = podPortsOf(ring).flatMap((peer) => {
         const reading = readings.get(peerKey(peer));
         return reading?.kind === 'read' ? { pod: peer.pod, reading } : [];
       });

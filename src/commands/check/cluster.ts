@@ -10,10 +10,10 @@ import type { CheckFinding } from './finding.ts';
 import type { HashRings } from './instances.ts';
 import { labelsOf } from './labels.ts';
 import type { LabelSettings, ListedMember } from './pages.ts';
-import type { AppName, Reading } from './read-pod.ts';
-import { type CheckedRing, type Peer, peerKey, peersOf, podsOf } from './rings.ts';
+import type { AppKind, Reading } from './read-pod.ts';
+import { type CheckedRing, type Peer, peerKey, podPortsOf, podsOf } from './rings.ts';
 
-export interface Facts {
+export interface CheckFacts {
   readonly rings: readonly CheckedRing[];
   /** What was read from each pod, keyed by `peerKey`. Pods that are not running have no entry. */
   readonly readings: ReadonlyMap<string, Reading>;
@@ -42,7 +42,7 @@ export interface Facts {
 /** A peer whose member list `ringfence check` was able to read. */
 export interface Reader extends Peer {
   readonly ring: CheckedRing;
-  readonly app: AppName;
+  readonly app: AppKind;
   /** The members that this peer lists, keyed by `memberText`. */
   readonly members: ReadonlyMap<string, ListedMember>;
   /** The entries of `members` that represent this pod, keyed by `memberText`. */
@@ -50,7 +50,7 @@ export interface Reader extends Peer {
   readonly settings: LabelSettings | undefined;
 }
 
-export interface Cluster extends Facts {
+export interface CheckedCluster extends CheckFacts {
   readonly readersOfRing: ReadonlyMap<string, readonly Reader[]>;
   /** Keyed by pod UID. A pod has one Reader for each of its rings. */
   readonly readersOfPod: ReadonlyMap<string, readonly Reader[]>;
@@ -62,7 +62,7 @@ export interface Cluster extends Facts {
 
 export const memberText = (member: ListedMember): string => `${member.name} at ${formatEndpoint(member)}`;
 
-export function indexCluster(facts: Facts): Cluster {
+export function indexCluster(facts: CheckFacts): CheckedCluster {
   const readers = readersOf(facts);
   const readersOfRing = groupBy(readers, ({ ring }) => ring.cluster);
   const otherPeers = facts.otherPods.map((pod) => ({ pod, port: 0 }));
@@ -70,19 +70,19 @@ export function indexCluster(facts: Facts): Cluster {
     ...facts,
     readersOfRing,
     readersOfPod: groupBy(readers, ({ pod }) => pod.uid),
-    peers: new PeerIndex([...otherPeers, ...facts.rings.flatMap(peersOf)]),
+    peers: new PeerIndex([...otherPeers, ...facts.rings.flatMap(podPortsOf)]),
     ringsOfPod: groupBy(facts.rings, (ring) => podsOf(ring).map(({ uid }) => uid)),
     ringsWithLabel: groupBy(facts.rings, (ring) => labelsOf(readersOfRing.get(ring.cluster) ?? [])),
   };
 }
 
-function readersOf({ rings, readings }: Facts): readonly Reader[] {
+function readersOf({ rings, readings }: CheckFacts): readonly Reader[] {
   const byText = (members: readonly ListedMember[]) => new Map(members.map((member) => [memberText(member), member]));
   // Pods that list the same members share one list.
   const indexed = new Map<readonly ListedMember[], Reader['members']>();
   const readers: Reader[] = [];
   for (const ring of rings) {
-    for (const { pod, port } of peersOf(ring)) {
+    for (const { pod, port } of podPortsOf(ring)) {
       const reading = readings.get(peerKey({ pod, port }));
       if (reading?.kind !== 'read') continue;
       const members = indexed.get(reading.members) ?? byText(reading.members);

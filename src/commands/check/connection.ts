@@ -27,14 +27,14 @@ const PROXY_FLAGS = ['--reject-methods=^(POST|PUT|PATCH|DELETE|CONNECT)$', '--ap
 
 const VERSION_LIMITS = { maxMs: KUBECTL_MAX_MS, maxBytes: 64 * 1024 };
 
-export interface Connection {
+export interface ApiConnection {
   /** Undefined in a pod, where kubectl needs no kubeconfig, and if flags override the context's cluster. */
   readonly context: string | undefined;
   readonly api: KubernetesApi & PageReader;
 }
 
 /** Starts the proxy, which stops when this process exits. Rejects with a CliError. */
-export async function connect(target: Target, platform: NodeJS.Platform = process.platform): Promise<Connection> {
+export async function connect(target: Target, platform: NodeJS.Platform = process.platform): Promise<ApiConnection> {
   if (!overridesCluster(target)) await needKubeconfig(target);
   // If the kubeconfig is bad or the login fails, `kubectl proxy` only returns 500. Run an ordinary kubectl command
   // first, because that prints an explanation.

@@ -5,14 +5,14 @@
 
 import { groupBy } from '../../base/process/group-by.ts';
 import { memoize } from '../../base/process/memoize.ts';
-import { type CheckedRing, type Peer, peersOf } from './rings.ts';
+import { type CheckedRing, type Peer, podPortsOf } from './rings.ts';
 
-export interface Endpoint {
+export interface MemberEndpoint {
   readonly address: string;
   readonly port: number;
 }
 
-export function isPeerAt({ pod, port: gossipPort }: Peer, { address, port }: Endpoint): boolean {
+export function isPeerAt({ pod, port: gossipPort }: Peer, { address, port }: MemberEndpoint): boolean {
   if (pod.addresses.includes(address) && (!pod.hostNetwork || port === gossipPort)) return true;
   return pod.hostEndpoints?.some((one) => one.address === address && one.port === port) ?? false;
 }
@@ -21,12 +21,12 @@ export function isPeerAt({ pod, port: gossipPort }: Peer, { address, port }: End
  * Whether the endpoint might reach the peer. A `hostNetwork` pod need not declare its ports. Unlike `isPeerAt`, this
  * function therefore matches such a pod on any port of its node's address.
  */
-export function mayPeerBeAt(peer: Peer, endpoint: Endpoint): boolean {
+export function mayPeerBeAt(peer: Peer, endpoint: MemberEndpoint): boolean {
   return peer.pod.addresses.includes(endpoint.address) || isPeerAt(peer, endpoint);
 }
 
 /** Returns the endpoints that reach the peer's gossip port, and not another port of its pod. */
-export function gossipEndpointsOf({ pod, port }: Peer): readonly Endpoint[] {
+export function gossipEndpointsOf({ pod, port }: Peer): readonly MemberEndpoint[] {
   const onNode = pod.hostEndpoints?.filter(({ containerPort }) => containerPort === port) ?? [];
   return [...pod.addresses.map((address) => ({ address, port })), ...onNode];
 }
@@ -41,7 +41,7 @@ export class PeerIndex {
   }
 
   /** Returns the peers that are known to be at this address and port (`isPeerAt`). */
-  at(endpoint: Endpoint): readonly Peer[] {
+  at(endpoint: MemberEndpoint): readonly Peer[] {
     return this.#byAddress.get(endpoint.address)?.filter((peer) => isPeerAt(peer, endpoint)) ?? [];
   }
 
@@ -49,16 +49,16 @@ export class PeerIndex {
    * Returns the peers that are known to be at the endpoint (`isPeerAt`). If there are none, returns the peers that
    * might be there (`mayPeerBeAt`).
    */
-  candidatesAt(endpoint: Endpoint): readonly Peer[] {
+  candidatesAt(endpoint: MemberEndpoint): readonly Peer[] {
     const identified = this.at(endpoint);
     if (identified.length > 0) return identified;
     return this.#byAddress.get(endpoint.address)?.filter((peer) => mayPeerBeAt(peer, endpoint)) ?? [];
   }
 
   /** Returns the first address of the pod at `endpoint`. If no pod is there, returns `endpoint.address`. */
-  primaryAddressOf(endpoint: Endpoint): string {
+  primaryAddressOf(endpoint: MemberEndpoint): string {
     return this.candidatesAt(endpoint)[0]?.pod.addresses[0] ?? endpoint.address;
   }
 }
 
-export const peerIndexOf: (ring: CheckedRing) => PeerIndex = memoize((ring) => new PeerIndex(peersOf(ring)));
+export const peerIndexOf: (ring: CheckedRing) => PeerIndex = memoize((ring) => new PeerIndex(podPortsOf(ring)));

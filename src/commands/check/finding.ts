@@ -45,4 +45,4 @@ export function kindOf(code: string): CheckFinding['kind'] {
   return kinds.find((kind) => kind === code || kind === rowOf({ code }).verdict) ?? 'unknown';
 }
 
-export const rankOf = (verdict: CheckVerdict): number => VERDICTS.indexOf(verdict);
+export const verdictRank = (verdict: CheckVerdict): number => VERDICTS.indexOf(verdict);

@@ -7,7 +7,7 @@ import type { Namespace } from '../../inputs/kubernetes/namespace-watch.ts';
 import { fieldsOf, listOf, textOf, textsOf } from '../../inputs/kubernetes/pod.ts';
 import { qualifiedName, type RingSurvey } from '../../modes/gateway/survey.ts';
 import { POD_SECURITY_LABEL } from '../../modes/sidecar/obstacles.ts';
-import { type Evidence, type NodeDescription, platformOf } from './platforms.ts';
+import { type NodeDescription, type PlatformEvidence, platformOf } from './platforms.ts';
 import { someOf } from './some-of.ts';
 import { commandFor, type Target } from './target.ts';
 
@@ -57,7 +57,7 @@ export const TAGGED_IMAGE = `$IMAGE:${VERSION}`;
  * The phrases that tell the user how well a supported platform has been tested. In a message, the phrase comes after
  * the platform's name.
  */
-const CONFIDENCE: Readonly<Record<Evidence, string>> = {
+const CONFIDENCE: Readonly<Record<PlatformEvidence, string>> = {
   run: 'is covered by the tests',
   'run on a kernel with the same modules missing':
     'should work, according to tests on another kernel with the same modules missing',

@@ -9,7 +9,7 @@ import { hashRingRows, pagesOf } from '../../core/gossip/hash-ring-table.ts';
 import { HEARTBEAT_MS } from '../../core/gossip/instances.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import type { PartitionRingDesc } from '../../core/protocol/dskit-partitions.ts';
-import { ANSWER_MAX_BYTES, type PageLimits } from '../../inputs/kubernetes/api.ts';
+import { BUFFERED_MAX_BYTES, type PageLimits } from '../../inputs/kubernetes/api.ts';
 import { ApiError } from '../../inputs/kubernetes/api-error.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { COMPONENT_LABEL } from '../../modes/gateway/known-apps.ts';
@@ -22,7 +22,7 @@ import { type ReadPod, TIME_IS_OVER, whyUnread } from './read-pod.ts';
 import { type CheckedRing, podsOf } from './rings.ts';
 
 /** The limits for reading one hash ring. A hash ring of 500 instances with 512 tokens each is about 3 MB. */
-const LIMITS: PageLimits = { maxMs: 5_000, maxBytes: ANSWER_MAX_BYTES };
+const LIMITS: PageLimits = { maxMs: 5_000, maxBytes: BUFFERED_MAX_BYTES };
 /** The maximum number of keys to read. The apps have up to ten hash rings. */
 const KEYS_MAX = 32;
 /**

@@ -13,7 +13,7 @@ import { formatEndpoint } from '../../core/protocol/address.ts';
 import type { PeerIndex } from './endpoints.ts';
 import type { Instance, ListedMember } from './pages.ts';
 
-export interface AddressFacts {
+export interface InstanceAddressFacts {
   /** The members that at least one pod of the ring reports as alive. */
   readonly members: readonly ListedMember[];
   /** The ring's own peers. */
@@ -25,7 +25,7 @@ export interface AddressFacts {
  * Returns the instances that have registered a wrong address. All of `instances` must belong to one hash ring. Dead
  * instances are ignored, because they need to be removed from the hash ring, not given another address.
  */
-export function wronglyAddressed(instances: readonly Instance[], facts: AddressFacts): readonly Instance[] {
+export function wronglyAddressed(instances: readonly Instance[], facts: InstanceAddressFacts): readonly Instance[] {
   const { members, peers, nowS } = facts;
   // A single-instance app can reach itself at any of its addresses.
   if (members.length < 2) return [];

@@ -25,7 +25,7 @@ import { sentences } from '../../report/findings/words.ts';
 import type { PeerIndex } from './endpoints.ts';
 import { type CheckFinding, findingOf } from './finding.ts';
 import { forgetCommand, type RingPage } from './forget-command.ts';
-import { type AddressFacts, wronglyAddressed } from './instance-addresses.ts';
+import { type InstanceAddressFacts, wronglyAddressed } from './instance-addresses.ts';
 import type { Instance, ListedMember, StoreIndex } from './pages.ts';
 import { someOf } from './some-of.ts';
 
@@ -54,7 +54,7 @@ export interface HashRings {
   readonly otherKeys: StoreIndex['otherKeys'];
 }
 
-export interface InstanceFacts extends HashRings, AddressFacts {
+export interface InstanceFacts extends HashRings, InstanceAddressFacts {
   /** The ring's pods, including those that are not running. */
   readonly pods: readonly Pod[];
   /**

@@ -3,12 +3,12 @@
  * changes, so a GossipRing does not show its own age.
  */
 import type { Clock } from '../../base/process/clock.ts';
-import { LEASE_MS, PROBLEM_ANNOTATION, RENEW_MS } from '../../inputs/kubernetes/election.ts';
+import { LEADER_LEASE_MS, PROBLEM_ANNOTATION, RENEW_MS } from '../../inputs/kubernetes/election.ts';
 import { fieldsOf, textOf, textsOf } from '../../inputs/kubernetes/pod.ts';
 import { utcText } from '../../report/findings/words.ts';
 
 /** A change of leader can leave the Lease unchanged for longer than its duration. Gateways allow the same time. */
-export const EXPIRED_AFTER_MS = 2 * LEASE_MS;
+export const EXPIRED_AFTER_MS = 2 * LEADER_LEASE_MS;
 
 /** A working leader renews the Lease within this time. */
 export const REREAD_AFTER_MS = RENEW_MS + 2_000;

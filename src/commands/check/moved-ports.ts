@@ -5,12 +5,12 @@ import type { MovedPort } from '../../control/telemetry/gateway-state.ts';
 import { movedPortOf } from '../../modes/gateway/moved-port.ts';
 import { hasSidecar } from '../../modes/gateway/plan.ts';
 import { movedPortText } from '../../report/findings/moved-port.ts';
-import type { Cluster, Reader } from './cluster.ts';
+import type { CheckedCluster, Reader } from './cluster.ts';
 import { gossipEndpointsOf } from './endpoints.ts';
 import { someOf } from './some-of.ts';
 
 /** Returns one message for each pair of ports. `readers` are the pods of one ring. */
-export function movedPortTexts(readers: readonly Reader[], cluster: Cluster): readonly string[] {
+export function movedPortTexts(readers: readonly Reader[], cluster: CheckedCluster): readonly string[] {
   const all = readers.flatMap((reader) => {
     const moved = findMovedPort(reader, cluster);
     return moved === undefined ? [] : { name: reader.pod.name, moved };
@@ -20,7 +20,7 @@ export function movedPortTexts(readers: readonly Reader[], cluster: Cluster): re
   );
 }
 
-function findMovedPort(reader: Reader, { peers }: Cluster): MovedPort | undefined {
+function findMovedPort(reader: Reader, { peers }: CheckedCluster): MovedPort | undefined {
   const { pod, port: expected } = reader;
   // A sidecar has its own port setting, which the check cannot see. Port 0 means that the pod declares no gossip port.
   if (hasSidecar(pod) || expected === 0) return undefined;

@@ -7,14 +7,14 @@ import type { KubernetesApi } from '../../inputs/kubernetes/api.ts';
 import { type Pod, readPod } from '../../inputs/kubernetes/pod.ts';
 import { listPodsAt } from '../../inputs/kubernetes/pod-watch.ts';
 import { listAll } from '../../inputs/kubernetes/watch.ts';
-import type { Facts } from './cluster.ts';
+import type { CheckFacts } from './cluster.ts';
 import { PeerIndex } from './endpoints.ts';
-import { peersOf, podsOf } from './rings.ts';
+import { podPortsOf, podsOf } from './rings.ts';
 
 /** The maximum number of addresses to look up. The first few are enough to detect a merge. */
 const LOOKUPS_MAX = 50;
 
-type Listings = Pick<Facts, 'rings' | 'readings' | 'hashRings'>;
+type Listings = Pick<CheckFacts, 'rings' | 'readings' | 'hashRings'>;
 
 /**
  * Searches all namespaces. If the user lacks the RBAC permission to list pods cluster-wide, searches only `namespaces`.
@@ -37,7 +37,7 @@ export async function lookUpOtherPods(
 }
 
 function unexplainedAddresses({ rings, readings, hashRings }: Listings): readonly string[] {
-  const peers = new PeerIndex(rings.flatMap(peersOf));
+  const peers = new PeerIndex(rings.flatMap(podPortsOf));
   const memberLists = new Set([...readings.values()].map((one) => (one.kind === 'read' ? one.members : [])));
   const instances = [...hashRings.values()].flatMap((one) => one.rings).flatMap((one) => one.instances);
   const endpoints = [...[...memberLists].flat(), ...instances.filter(({ ip }) => ip !== undefined)];

@@ -7,7 +7,7 @@ import { instanceIds } from '../../core/gossip/gossip.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { RELEASE_LABEL } from '../../modes/gateway/known-apps.ts';
 import { qualifiedName } from '../../modes/gateway/survey.ts';
-import { type Cluster, memberText, type Reader } from './cluster.ts';
+import { type CheckedCluster, memberText, type Reader } from './cluster.ts';
 import { peerIndexOf } from './endpoints.ts';
 import type { Instance, ListedMember } from './pages.ts';
 import { type CheckedRing, type Peer, podsOf } from './rings.ts';
@@ -21,7 +21,7 @@ export function isOwn(member: ListedMember, ring: CheckedRing): boolean {
  * The member's address alone proves nothing, because another pod may have reused it after a member of this ring died.
  * The pod at that address must also have the member in its own member list, or have the same name as the member.
  */
-export function ownerOfMember(member: ListedMember, ring: CheckedRing, cluster: Cluster): string | undefined {
+export function ownerOfMember(member: ListedMember, ring: CheckedRing, cluster: CheckedCluster): string | undefined {
   if (isOwn(member, ring)) return undefined;
   const proof: Proof = {
     isShownBy: ({ members }) => members.has(memberText(member)),
@@ -33,7 +33,7 @@ export function ownerOfMember(member: ListedMember, ring: CheckedRing, cluster: 
 /**
  * Like `ownerOfMember`, for a hash ring instance. By default, an instance has the same name as its pod and its member.
  */
-export function ownerOfInstance(instance: Instance, ring: CheckedRing, cluster: Cluster): string | undefined {
+export function ownerOfInstance(instance: Instance, ring: CheckedRing, cluster: CheckedCluster): string | undefined {
   const proof: Proof = {
     isShownBy: ({ selves }) => [...selves.values()].some(({ name }) => instanceIds(name).includes(instance.id)),
     isPodName: (name) => name === instance.id,
@@ -56,7 +56,7 @@ function foreignOwnerAmong(
   candidates: readonly Peer[],
   proof: Proof,
   ring: CheckedRing,
-  cluster: Cluster,
+  cluster: CheckedCluster,
 ): string | undefined {
   const pods = candidates.map(({ pod }) => pod).filter(({ uid }) => !cluster.ringsOfPod.get(uid)?.includes(ring));
   const reader = pods.flatMap(({ uid }) => cluster.readersOfPod.get(uid) ?? []).find(proof.isShownBy);

@@ -37,15 +37,19 @@ interface NodeMatch {
   readonly kernelBefore?: Version;
 }
 
-export type Evidence = 'run' | 'run on a kernel with the same modules missing' | 'only read';
+export type PlatformEvidence = 'run' | 'run on a kernel with the same modules missing' | 'only read';
 
 type Support =
-  | { readonly works: 'yes'; readonly evidence: Evidence }
+  | { readonly works: 'yes'; readonly evidence: PlatformEvidence }
   /**
    * `because` is a clause that gives the reason, such as "its kernel configuration has not been checked". The value `as
    * its host` means that the platform has no kernel of its own, so support depends on the host.
    */
-  | { readonly works: 'no' | 'unknown' | 'as its host'; readonly because: string; readonly evidence?: Evidence };
+  | {
+      readonly works: 'no' | 'unknown' | 'as its host';
+      readonly because: string;
+      readonly evidence?: PlatformEvidence;
+    };
 
 export type Platform = Support & {
   readonly name: string;
@@ -58,7 +62,7 @@ export type Platform = Support & {
 /** The oldest kernel that test/long/kernels.test.ts runs. */
 const OLDEST_TESTED_KERNEL: Version = [5, 10];
 
-const SAME_MODULES: Evidence = 'run on a kernel with the same modules missing';
+const SAME_MODULES: PlatformEvidence = 'run on a kernel with the same modules missing';
 const CONFIG_COLLECTION = 'nyrahul/linux-kernel-configs 76bbb04';
 const TALOS_CONFIG = 'siderolabs/pkgs: `kernel/build/config-amd64`';
 const TALOS_POD_SECURITY =

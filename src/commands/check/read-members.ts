@@ -6,7 +6,7 @@ import { inLanes } from '../../base/process/lanes.ts';
 import type { ListedMember } from './pages.ts';
 import type { PodClient } from './pod-client.ts';
 import { ALERTMANAGER_PORTS, type Reading, type Role, readPodPages } from './read-pod.ts';
-import { type CheckedRing, type Peer, peerKey, peersOf } from './rings.ts';
+import { type CheckedRing, type Peer, peerKey, podPortsOf } from './rings.ts';
 import type { StrayApp } from './strays.ts';
 
 /** How many pods are queried concurrently. */
@@ -52,7 +52,7 @@ export class MemberReader {
    * Reads the pods of `rings`. `allRings` must include `rings`, and is used to find pods that gossip on several ports.
    */
   readRings(rings: readonly CheckedRing[], allRings: readonly CheckedRing[], deadline: AbortSignal): Promise<void> {
-    const peersByPod = groupBy(allRings.flatMap(peersOf), ({ pod }) => pod.uid);
+    const peersByPod = groupBy(allRings.flatMap(podPortsOf), ({ pod }) => pod.uid);
     const taskOf = ({ pod, port }: Peer, role: Role): Task => {
       const ports = peersByPod.get(pod.uid)?.map((peer) => peer.port) ?? [];
       return { pod, port, role: ports.length > 1 && port !== mainPort(ports) ? 'second_port' : role };

@@ -19,7 +19,7 @@ import {
 import { type Page, type PodClient, type PodSession, UnreachableError } from './pod-client.ts';
 import type { Peer } from './rings.ts';
 
-export type AppName = 'dskit' | 'alertmanager' | 'cortex_alertmanager';
+export type AppKind = 'dskit' | 'alertmanager' | 'cortex_alertmanager';
 
 /**
  * Why a pod is queried. `sibling`: the pod is in the same release as the members, but might not be a member itself.
@@ -29,7 +29,7 @@ export type Role = 'member' | 'sibling' | 'second_port';
 
 export interface ReadPod extends MemberList {
   readonly kind: 'read';
-  readonly app: AppName;
+  readonly app: AppKind;
   readonly httpPort: number;
   /**
    * The entries in the member list that represent this pod. There is at least one, and there can be more after a
@@ -74,7 +74,7 @@ const PORTS_MAX = 3;
 export const ALERTMANAGER_PORTS = { http: 9093, gossip: 9094 } as const;
 
 interface App {
-  readonly name: AppName;
+  readonly name: AppKind;
   readonly membersPath: string;
   readMembers(text: string): MemberList | 'off' | undefined;
   readLabel(session: PodSession, asking: Asking): Promise<LabelSettings | undefined>;

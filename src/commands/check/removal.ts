@@ -15,7 +15,7 @@ import { someOf } from './some-of.ts';
  * The installation details that the chart records on its ClusterRoleBinding. The binding remains even if the gateways'
  * namespace is deleted. Older versions of the chart record only the namespace.
  */
-export interface Installation {
+export interface RecordedInstallation {
   readonly uid: string;
   readonly namespace: string | undefined;
   readonly image: string | undefined;
@@ -36,7 +36,7 @@ const BINDINGS = `${APP_NAME_LABEL}=ringfence`;
  * The removal pods run a container image with a gateway's privileges. The image name is therefore read from the
  * ClusterRoleBinding, which only an administrator can write, and never from a pod.
  */
-export const INSTALLATIONS: Collection<Installation> = {
+export const INSTALLATIONS: Collection<RecordedInstallation> = {
   path: '/apis/rbac.authorization.k8s.io/v1/clusterrolebindings',
   query: { labelSelector: BINDINGS },
   read: readInstallation,
@@ -66,7 +66,7 @@ const LANES = 16;
  */
 const isPlain = (text: string): boolean => /^[\w/][\w.:@/-]*$/.test(text);
 
-function readInstallation(object: unknown): Installation {
+function readInstallation(object: unknown): RecordedInstallation {
   const { metadata, subjects } = fieldsOf(object);
   const { uid, annotations } = fieldsOf(metadata);
   const noted = readAnnotations(annotations);
@@ -86,7 +86,11 @@ function readInstallation(object: unknown): Installation {
  * reached every pod, it tells them all to remove their node's rules at the same moment. The commands use the text in
  * `kubectl` to run kubectl.
  */
-export function removalOf(installation: Installation | undefined, nodes: readonly Node[], kubectl: string): Removal {
+export function removalOf(
+  installation: RecordedInstallation | undefined,
+  nodes: readonly Node[],
+  kubectl: string,
+): Removal {
   const { namespace = NAME, image, netnsDir, pullSecrets = [] } = installation ?? {};
   const down = nodes.filter(({ isDown }) => isDown).map(({ name }) => name);
   const skipped = [...down, ...nodes.filter(whyUnfit).map(({ name }) => name)].filter(isPlain);

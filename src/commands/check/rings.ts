@@ -22,8 +22,8 @@ export interface CheckedRing {
   readonly whyUnselected?: readonly string[];
 }
 
-export const peersOf = ({ members, siblings }: CheckedRing): readonly Peer[] => [...members, ...siblings];
+export const podPortsOf = ({ members, siblings }: CheckedRing): readonly Peer[] => [...members, ...siblings];
 
-export const podsOf = (ring: CheckedRing): readonly Pod[] => peersOf(ring).map(({ pod }) => pod);
+export const podsOf = (ring: CheckedRing): readonly Pod[] => podPortsOf(ring).map(({ pod }) => pod);
 
 export const peerKey = ({ pod, port }: Peer): string => `${pod.uid} ${port}`;

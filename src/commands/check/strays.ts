@@ -12,7 +12,7 @@ import { hasOptedOut, hasSidecar, type PodFacts } from '../../modes/gateway/plan
 import { qualifiedName, type Survey, whyMayBeSeveralRings } from '../../modes/gateway/survey.ts';
 import { gossipEndpointsOf } from './endpoints.ts';
 import type { Reading } from './read-pod.ts';
-import { type CheckedRing, type Peer, peerKey, peersOf } from './rings.ts';
+import { type CheckedRing, type Peer, peerKey, podPortsOf } from './rings.ts';
 import { someOf } from './some-of.ts';
 
 /** The pods of one app that appear to gossip on the same port, although no selected ring covers that port. */
@@ -66,7 +66,7 @@ function ringNameOf({ pod, port }: Peer): string {
 }
 
 export function findStrays({ survey, watched, searched }: StrayFacts): readonly StrayApp[] {
-  const peersByPod = groupBy(survey.rings.flatMap(peersOf), ({ pod }) => pod.uid);
+  const peersByPod = groupBy(survey.rings.flatMap(podPortsOf), ({ pod }) => pod.uid);
   const seen = new Set(peersByPod.keys());
   const strays: Stray[] = [];
   const add = (pod: Pod, kind: Stray['kind'], why: string, isExempt = false) => {

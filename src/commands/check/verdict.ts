@@ -15,9 +15,9 @@ import { ringIdOf } from '../../inputs/config/resolve.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import type { FindingCode } from '../../report/findings/table.ts';
 import { judgeAdvertised } from './advertised.ts';
-import { type Cluster, type Facts, indexCluster, memberText } from './cluster.ts';
+import { type CheckedCluster, type CheckFacts, indexCluster, memberText } from './cluster.ts';
 import { peerIndexOf } from './endpoints.ts';
-import { type CheckFinding, type CheckVerdict, findingOf, rankOf } from './finding.ts';
+import { type CheckFinding, type CheckVerdict, findingOf, verdictRank } from './finding.ts';
 import { type InstanceFacts, type InstanceVerdict, judgeInstances } from './instances.ts';
 import { allAloneText } from './joining.ts';
 import { labelFindings, labelsOf } from './labels.ts';
@@ -28,7 +28,7 @@ import { partitionVerdict } from './partitions.ts';
 import { lists, partsOf } from './parts.ts';
 import type { UnreadPod } from './read-pod.ts';
 import { outdatedFinding, reportedProblems } from './reported-problems.ts';
-import { type CheckedRing, peerKey, peersOf, podsOf } from './rings.ts';
+import { type CheckedRing, peerKey, podPortsOf, podsOf } from './rings.ts';
 import { someOf } from './some-of.ts';
 
 export interface RingCheck {
@@ -58,17 +58,17 @@ export interface RingCheck {
 }
 
 /** The worst ring comes first. */
-export function checkRings(facts: Facts): readonly RingCheck[] {
+export function checkRings(facts: CheckFacts): readonly RingCheck[] {
   const cluster = indexCluster(facts);
   const withoutPods = [...facts.gone.keys()]
     .filter((name) => !facts.rings.some((ring) => ring.cluster === name))
     .map((name) => ({ cluster: name, members: [], siblings: [], doubt: undefined }));
   return [...facts.rings, ...withoutPods]
     .map((ring) => checkRing(ring, cluster))
-    .sort((a, b) => rankOf(a.verdict) - rankOf(b.verdict));
+    .sort((a, b) => verdictRank(a.verdict) - verdictRank(b.verdict));
 }
 
-function checkRing(ring: CheckedRing, cluster: Cluster): RingCheck {
+function checkRing(ring: CheckedRing, cluster: CheckedCluster): RingCheck {
   const readers = cluster.readersOfRing.get(ring.cluster) ?? [];
   const memberLists = new Set(readers.map(({ members }) => members));
   const listed = [...new Map([...memberLists].flatMap((members) => [...members])).values()];
@@ -136,11 +136,11 @@ function checkRing(ring: CheckedRing, cluster: Cluster): RingCheck {
       'members_unknown',
       'None of its pods was found. If the gateways select pods with gateway.selector, pass their configuration file with -c FILE, so that the check uses the same selector.',
     );
-  else if (peersOf(ring).every((peer) => !cluster.readings.has(peerKey(peer))))
+  else if (podPortsOf(ring).every((peer) => !cluster.readings.has(peerKey(peer))))
     find('members_unknown', 'None of its pods is running.');
   else if (members === 0 && idle < ring.members.length)
     find('members_unknown', 'Some of its pods are not running. The running pods do not gossip.');
-  findings.sort((a, b) => rankOf(a.kind) - rankOf(b.kind));
+  findings.sort((a, b) => verdictRank(a.kind) - verdictRank(b.kind));
   return {
     ring: ring.cluster,
     verdict: findings[0]?.kind ?? (members === 0 ? 'no_gossip' : 'well'),
@@ -184,7 +184,7 @@ function isCovered(reported: CheckFinding, found: readonly CheckFinding[]): bool
  */
 function judgeStore(
   ring: CheckedRing,
-  cluster: Cluster,
+  cluster: CheckedCluster,
   members: readonly ListedMember[],
   known: readonly CheckFinding[],
 ): InstanceVerdict {
@@ -218,13 +218,13 @@ function judgeStore(
 function silentPods(
   ring: CheckedRing,
   listed: readonly ListedMember[],
-  { readings }: Cluster,
+  { readings }: CheckedCluster,
 ): { readonly unread: readonly (UnreadPod & { readonly pod: Pod })[]; readonly idle: number } {
   const listedPeers = new Set(listed.flatMap((member) => peerIndexOf(ring).at(member)));
   const members = new Set(ring.members);
   const unread: (UnreadPod & { readonly pod: Pod })[] = [];
   let idle = 0;
-  for (const peer of peersOf(ring)) {
+  for (const peer of podPortsOf(ring)) {
     const reading = readings.get(peerKey(peer));
     if (reading === undefined || reading.kind === 'read') continue;
     const isMember = members.has(peer);

@@ -170,7 +170,7 @@ type GatewayCommandFlags = DryRunFlags &
 async function gatewayCommand({ config, dryRun, remove, ...flags }: GatewayCommandFlags): Promise<number> {
   if (remove === true) return (await import('./gateway/remove-rules.ts')).removeNodeRules(flags.netns);
   if (config === undefined) throw new CliError(EXIT.usage, ['ringfence: gateway needs a configuration: -c FILE']);
-  if (dryRun === true) return (await import('./gateway/dry-run.ts')).dryRun(config, flags);
+  if (dryRun === true) return (await import('./gateway/dry-run.ts')).dryRunGateway(config, flags);
   return (await import('./gateway/run.ts')).runGateway(config, flags);
 }
 
@@ -277,7 +277,7 @@ function addOnline(program: Command, finish: Finish): void {
     .option('--ring <name>', 'the name of the ring, if the process has several')
     .option('--admin <url>', 'admin API of the fence', DEFAULT_ADMIN)
     .option('--token <token>', 'write token (or RINGFENCE_TOKEN)')
-    .action(async (flags: RingChoice) => finish((await import('./rejoin.ts')).rejoin(withToken(flags))));
+    .action(async (flags: RingChoice) => finish((await import('./rejoin.ts')).rejoinCommand(withToken(flags))));
   online('status')
     .description('show the health of each ring, what needs attention, and what to do next')
     .option('-v, --verbose', 'print every detail: counters, settings, and each alarm and note')

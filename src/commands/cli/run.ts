@@ -3,7 +3,7 @@
 import { SYSTEM_CLOCK } from '../../base/process/clock.ts';
 import { CliError, EXIT, oneLine } from '../../base/process/exit.ts';
 import { limitHeapGrowth } from '../../base/process/heap.ts';
-import { type Signals, takeSignals } from '../../base/process/signals.ts';
+import { type ProcessSignals, takeSignals } from '../../base/process/signals.ts';
 import { VERSION } from '../../base/process/version.ts';
 import type { StateFile } from '../../control/adoption/state-file.ts';
 import { createEngines, type Engines } from '../../control/fence/engines.ts';
@@ -149,7 +149,7 @@ function wayOut(error: StartError | AdminStartError): string {
 async function untilSignalled(
   { fences, watch, labels, stateFile }: Running,
   rings: Rings<Fence>,
-  signals: Signals,
+  signals: ProcessSignals,
   log: Log,
 ): Promise<number> {
   const first = await signals.next();

@@ -9,7 +9,7 @@ import { openBrowser } from './browser.ts';
 import { createChapters } from './chapters.ts';
 import { openDemoFences } from './fences.ts';
 import { createNarrator } from './narrator.ts';
-import { demoCommandLine, enforceCommandLine, expectFree, type Place } from './place.ts';
+import { type DemoPlacement, demoCommandLine, enforceCommandLine, expectFree } from './place.ts';
 import {
   type ConnectPod,
   createPods,
@@ -58,7 +58,7 @@ function parsePort(flag: string, text: string, min: number, max: number): number
   throw new CliError(EXIT.usage, [`ringfence demo: ${flag} ${oneLine(text)}: must be a port from ${min} to ${max}`]);
 }
 
-interface DemoOptions extends Place {
+interface DemoOptions extends DemoPlacement {
   readonly opensBrowser?: boolean;
   readonly out?: Terminal;
   /** Stops the demo, like SIGINT and SIGTERM. */

@@ -60,7 +60,7 @@ export async function serveStream(socket: Socket, { table, streamTimeoutMs }: Ex
  * Exchanges member tables with the member at `to`, and resolves with the number of states received. Rejects with an
  * ExchangeError.
  */
-export async function pushPull(to: Endpoint, join: boolean, host: ExchangeHost): Promise<number> {
+export async function exchangeTables(to: Endpoint, join: boolean, host: ExchangeHost): Promise<number> {
   const { table, streamTimeoutMs } = host;
   const request = encodePushPull({ join, nodes: table.states(), userState: NO_BYTES });
   const answer = await ask(host.dial(to), request, streamTimeoutMs, ['err']);

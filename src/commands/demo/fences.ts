@@ -25,7 +25,7 @@ import { createMetrics } from '../../report/metrics/metrics.ts';
 import type { Narrator } from './narrator.ts';
 import { STREAMS_MAX } from './settings.ts';
 import type { ConnectPod, PodSpec, Rejected, StoryFences } from './story.ts';
-import { type Arrivals, createBareTransport, type Transport } from './transport.ts';
+import { createBareTransport, type DemoTransport, type InboundHandler } from './transport.ts';
 
 /** Where a member listens, behind its fence. */
 export const appOf = ({ address, port }: Endpoint): Endpoint => ({ address, port: port + 1 });
@@ -185,8 +185,8 @@ function sumRejected(fences: readonly ListenFence[]): Rejected {
 export async function createFencedTransport(
   path: Pick<ListenPath, 'outboundPacket' | 'outboundStream'>,
   app: Endpoint,
-  arrivals: Arrivals,
-): Promise<Transport> {
+  arrivals: InboundHandler,
+): Promise<DemoTransport> {
   const bare = await createBareTransport(app, arrivals);
   const gate = await openGate(app.address, (socket, to) => path.outboundStream(socket, to)).catch(async (error) => {
     await bare.stop();

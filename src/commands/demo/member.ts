@@ -10,10 +10,10 @@ import { COMPOUND_PARTS_MAX } from '../../core/protocol/limits.ts';
 import { encodeMessage, type Message, type MessageOf } from '../../core/protocol/messages.ts';
 import { addCrc, compoundBytes, decodePacket, encodeCompound } from '../../core/protocol/packet.ts';
 import type { Endpoint } from '../../proxy/contract.ts';
-import { type ExchangeHost, pingOverTcp, pushPull, serveStream } from './exchange.ts';
+import { type ExchangeHost, exchangeTables, pingOverTcp, serveStream } from './exchange.ts';
 import {
   addressBytes,
-  endpointOf,
+  decodeEndpoint,
   GOSSIP_NODES,
   INDIRECT_CHECKS,
   type MemberSettings,
@@ -22,11 +22,11 @@ import {
   RETRANSMIT_MULT,
   STREAMS_MAX,
 } from './settings.ts';
-import { type Member, MemberTable, type TableEvent } from './table.ts';
-import type { Arrivals, Transport } from './transport.ts';
+import { type DemoMemberEntry, MemberTable, type TableEvent } from './table.ts';
+import type { DemoTransport, InboundHandler } from './transport.ts';
 
 /** Creates a member's transport, which passes inbound traffic to `arrivals`. */
-export type TransportMaker = (arrivals: Arrivals) => Promise<Transport>;
+export type TransportMaker = (arrivals: InboundHandler) => Promise<DemoTransport>;
 
 /**
  * A failure to communicate with another member. memberlist would only log such a failure. A failed UDP ping is reported
@@ -61,19 +61,19 @@ export class EmbeddedMember implements ExchangeHost {
   readonly table: MemberTable;
   readonly streamTimeoutMs: number;
   readonly #settings: MemberSettings;
-  readonly #transport: Transport;
+  readonly #transport: DemoTransport;
   readonly #onFailure: (failure: PeerFailure) => void;
   readonly #broadcasts = createBroadcasts(() => this.table.size);
   readonly #acks = createAcks();
   readonly #timers: readonly NodeJS.Timeout[];
   /** Members that are still to be probed in this round. */
-  #round: Member[] = [];
+  #round: DemoMemberEntry[] = [];
   #streams = 0;
 
   /** Immediately starts the timers for gossip, probes and push/pulls (state.go `schedule`). */
   constructor(
     settings: MemberSettings,
-    transport: Transport,
+    transport: DemoTransport,
     onEvent: (event: TableEvent) => void,
     onFailure: (failure: PeerFailure) => void = () => undefined,
   ) {
@@ -96,7 +96,7 @@ export class EmbeddedMember implements ExchangeHost {
    * Returns all known members, including this member and dead members. The objects belong to the member table, so do
    * not modify them.
    */
-  members(): readonly Member[] {
+  members(): readonly DemoMemberEntry[] {
     return this.table.all();
   }
 
@@ -105,7 +105,7 @@ export class EmbeddedMember implements ExchangeHost {
    * with an ExchangeError.
    */
   join(to: Endpoint): Promise<number> {
-    return pushPull(to, true, this);
+    return exchangeTables(to, true, this);
   }
 
   /**
@@ -162,7 +162,7 @@ export class EmbeddedMember implements ExchangeHost {
    */
   #relayPing(request: MessageOf<'indirectPing'>, from: Endpoint): void {
     const { SeqNo, Node, Nack, Target, Port } = request;
-    const target = endpointOf(Target, Port === 0 ? this.endpoint.port : Port);
+    const target = decodeEndpoint(Target, Port === 0 ? this.endpoint.port : Port);
     if (target === undefined) return;
     const seq = this.#acks.next();
     void this.#acks.wait(seq, this.#settings.timing.probeTimeoutMs).then((isAcked) => {
@@ -174,7 +174,7 @@ export class EmbeddedMember implements ExchangeHost {
 
   /** Replies to the source address in the request or, if it has none, to the packet's sender. */
   #answer(request: MessageOf<'ping' | 'indirectPing'>, from: Endpoint, message: Message): void {
-    const named = endpointOf(request.SourceAddr, request.SourcePort);
+    const named = decodeEndpoint(request.SourceAddr, request.SourcePort);
     if (named !== undefined) this.#send(named, message);
     else this.#transport.answerPacket(from, this.#withGossip(encodeMessage(message)));
   }
@@ -202,7 +202,7 @@ export class EmbeddedMember implements ExchangeHost {
   /** Sends queued gossip to a few random members, with a checksum if they support it (net.go `rawSendMsgPacket`). */
   #gossip(): void {
     const { gossipToTheDeadMs } = this.#settings.timing;
-    const isListener = ({ name, state, changedMs }: Member) =>
+    const isListener = ({ name, state, changedMs }: DemoMemberEntry) =>
       !this.table.isSelf(name) &&
       state !== 'left' &&
       (state !== 'dead' || performance.now() - changedMs <= gossipToTheDeadMs);
@@ -222,7 +222,7 @@ export class EmbeddedMember implements ExchangeHost {
   #sync(): void {
     const [partner] = this.#pickAlive(1, this.name);
     if (partner === undefined) return;
-    pushPull(partner.endpoint, false, this).catch(() =>
+    exchangeTables(partner.endpoint, false, this).catch(() =>
       this.#onFailure({ kind: 'push/pull failed', name: partner.name }),
     );
   }
@@ -246,7 +246,7 @@ export class EmbeddedMember implements ExchangeHost {
    * Pings a member directly, and then indirectly and over TCP. Suspects the member if there is no ack within the probe
    * interval (state.go `probeNode`).
    */
-  async #probe(target: Member): Promise<void> {
+  async #probe(target: DemoMemberEntry): Promise<void> {
     const { probeIntervalMs, probeTimeoutMs } = this.#settings.timing;
     const { name, endpoint } = target;
     const startedMs = performance.now();
@@ -273,17 +273,22 @@ export class EmbeddedMember implements ExchangeHost {
   }
 
   /** Picks up to `count` random alive members, other than this member and `except`. */
-  #pickAlive(count: number, except: string): Member[] {
-    const isWanted = ({ name, state }: Member) => state === 'alive' && name !== except && !this.table.isSelf(name);
+  #pickAlive(count: number, except: string): DemoMemberEntry[] {
+    const isWanted = ({ name, state }: DemoMemberEntry) =>
+      state === 'alive' && name !== except && !this.table.isSelf(name);
     return pickRandom(this.members(), count, isWanted);
   }
 }
 
-function pickRandom(members: readonly Member[], count: number, isWanted: (member: Member) => boolean): Member[] {
+function pickRandom(
+  members: readonly DemoMemberEntry[],
+  count: number,
+  isWanted: (member: DemoMemberEntry) => boolean,
+): DemoMemberEntry[] {
   const pool = members.filter(isWanted);
   for (let i = pool.length - 1; i > 0; i--) {
     const j = Math.floor(Math.random() * (i + 1));
-    [pool[i], pool[j]] = [pool[j] as Member, pool[i] as Member];
+    [pool[i], pool[j]] = [pool[j] as DemoMemberEntry, pool[i] as DemoMemberEntry];
   }
   return pool.slice(0, count);
 }

@@ -6,7 +6,7 @@ import type { Terminal } from '../../base/terminal/style.ts';
 import { clipped, timeOfDay, toned } from '../../base/terminal/text.ts';
 
 const TONES = { blue: 'blue', green: 'good', fence: 'warn', alarm: 'bad', dim: 'dim', plain: undefined } as const;
-export type Tone = keyof typeof TONES;
+export type NarratorTone = keyof typeof TONES;
 
 /** A line can quote text that came from another member, so its length is limited. */
 const LINE_CHARS_MAX = 200;
@@ -15,7 +15,7 @@ export interface Narrator {
   /** Prints a line without a timestamp, such as a heading or a hint. */
   print(line: string): void;
   /** Prints an event with a timestamp. `who` names what the event is about, such as a fence. */
-  say(tone: Tone, who: string, what: string): void;
+  say(tone: NarratorTone, who: string, what: string): void;
 }
 
 export function createNarrator(out: Terminal): Narrator {

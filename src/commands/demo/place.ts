@@ -11,7 +11,7 @@ import { GOSSIP_PORT, podSpecs } from './story.ts';
 const TRIES_MAX = 16;
 const FIRST_OTHER_ADMIN_PORT = 9747;
 
-export interface Place {
+export interface DemoPlacement {
   readonly fenced: boolean;
   /** Whether the demo lowers the fences to `observe`, so that the rings merge. */
   readonly merges?: boolean;
@@ -23,7 +23,7 @@ export interface Place {
 }
 
 /** Rejects with a one-line CliError that ends with a suggested fix. */
-export async function expectFree(place: Place): Promise<void> {
+export async function expectFree(place: DemoPlacement): Promise<void> {
   const error = await bindError([...members(place), ...admin(place)]);
   if (error === undefined) return;
   const wayOut = error.code === 'EADDRNOTAVAIL' ? addAliases(place) : await runElsewhere(place);
@@ -31,11 +31,11 @@ export async function expectFree(place: Place): Promise<void> {
   throw new CliError(EXIT.failure, [`ringfence demo: ${error.message}${guess}. ${wayOut}`]);
 }
 
-function members({ net, gossipPort, fenced }: Place): Endpoint[] {
+function members({ net, gossipPort, fenced }: DemoPlacement): Endpoint[] {
   return podSpecs(net, gossipPort).flatMap(({ endpoint }) => (fenced ? [endpoint, appOf(endpoint)] : [endpoint]));
 }
 
-function admin({ adminPort, fenced }: Place): Endpoint[] {
+function admin({ adminPort, fenced }: DemoPlacement): Endpoint[] {
   return fenced ? [{ address: '127.0.0.1', port: adminPort }] : [];
 }
 
@@ -53,13 +53,13 @@ async function bindError(endpoints: readonly Endpoint[]): Promise<StartError | u
   }
 }
 
-function addAliases(place: Place): string {
+function addAliases(place: DemoPlacement): string {
   const hosts = [...new Set(members(place).map(({ address }) => address.split('.')[3]))].sort().join(' ');
   const command = `for n in ${hosts}; do sudo ifconfig lo0 alias ${place.net}.$n/32; done`;
   return `Each member needs its own loopback address. On macOS, this command adds the addresses until the next reboot: ${command}`;
 }
 
-async function runElsewhere(place: Place): Promise<string> {
+async function runElsewhere(place: DemoPlacement): Promise<string> {
   const steps = Array.from({ length: TRIES_MAX }, (_, i) => i);
   const nets = steps.map((i) => ({ net: place.net.replace(/\d+$/, (last) => `${(Number(last) + i) % 256}`) }));
   // Try other ports as well as other networks. A program may listen on a port on all addresses, as Docker Swarm does on
@@ -74,10 +74,10 @@ async function runElsewhere(place: Place): Promise<string> {
 }
 
 async function firstFree(
-  place: Place,
-  changes: readonly Partial<Place>[],
-  endpointsOf: (place: Place) => Endpoint[],
-): Promise<Place | undefined> {
+  place: DemoPlacement,
+  changes: readonly Partial<DemoPlacement>[],
+  endpointsOf: (place: DemoPlacement) => Endpoint[],
+): Promise<DemoPlacement | undefined> {
   for (const change of changes) {
     const changed = { ...place, ...change };
     if ((await bindError(endpointsOf(changed))) === undefined) return changed;
@@ -105,7 +105,7 @@ export function enforceCommandLine(url: string, ring: string): string {
   return `${program} stage enforce --ring ${ring} --force${admin}`;
 }
 
-function commandFor({ fenced, merges, net, gossipPort, adminPort }: Place): string {
+function commandFor({ fenced, merges, net, gossipPort, adminPort }: DemoPlacement): string {
   return [
     demoCommandLine(),
     ...(merges ? ['--merge'] : []),

@@ -70,7 +70,7 @@ export const PENDING_ACKS_MAX = 512;
  * The maximum length of a member name. A gossip message with a name of this length and the largest metadata still fits
  * in one packet.
  */
-export const NAME_MAX_CHARS = 255;
+export const DEMO_NAME_MAX_CHARS = 255;
 
 /** Encodes an address for gossip: 4 bytes for IPv4, or 16 for IPv6. */
 export function addressBytes(text: string): Uint8Array {
@@ -80,7 +80,7 @@ export function addressBytes(text: string): Uint8Array {
 }
 
 /** Decodes an endpoint from gossip. Returns undefined if `bytes` is not an address or `port` is 0. */
-export function endpointOf(bytes: Uint8Array, port: number): Endpoint | undefined {
+export function decodeEndpoint(bytes: Uint8Array, port: number): Endpoint | undefined {
   if (port === 0) return undefined;
   if (bytes.length === 4) return { address: bytes.join('.'), port };
   return bytes.length === ADDRESS_BYTES ? { address: formatAddress(bytes), port } : undefined;

@@ -9,7 +9,7 @@ import { formatEndpoint } from '../../core/protocol/address.ts';
 import type { Endpoint } from '../../proxy/contract.ts';
 import type { Chapters } from './chapters.ts';
 import { type EmbeddedMember, startMember, type TransportMaker } from './member.ts';
-import type { Narrator, Tone } from './narrator.ts';
+import type { Narrator, NarratorTone } from './narrator.ts';
 import { LAN_TIMING } from './settings.ts';
 
 /** The pause between two events, so that people can follow. */
@@ -51,7 +51,7 @@ export interface Play {
   readonly speed: number;
 }
 
-const TONES: Readonly<Record<ClusterName, Tone>> = { 'tempo-blue': 'blue', 'tempo-green': 'green' };
+const TONES: Readonly<Record<ClusterName, NarratorTone>> = { 'tempo-blue': 'blue', 'tempo-green': 'green' };
 
 /** Plays the opening, in which the rings form and an address is reused. Rejects if a pod cannot start, or on abort. */
 export async function playOpening({ pods, narrator, chapters, signal, speed }: Play): Promise<void> {
@@ -97,7 +97,7 @@ async function rejoin({ pods, narrator, chapters, signal }: Play, turn: number):
   const target = pods.running('tempo-blue').find(({ spec }) => spec.name === 'blue-2');
   if (dialler === undefined || target === undefined) return;
   const where = formatEndpoint(target.spec.endpoint);
-  const tell = (tone: Tone, what: string) => {
+  const tell = (tone: NarratorTone, what: string) => {
     if (turn < DIALS_TOLD_MAX && !signal.aborted) narrator.say(tone, 'tempo-green', what);
   };
   tell('green', `${dialler.spec.name} still has the old address ${where}, and tries to join it`);

@@ -9,10 +9,10 @@ import { encodeMessage, type MessageOf, NODE_STATE, type PushPullNode } from '..
 import type { Endpoint } from '../../proxy/contract.ts';
 import {
   addressBytes,
-  endpointOf,
+  DEMO_NAME_MAX_CHARS,
+  decodeEndpoint,
   MEMBERS_MAX,
   type MemberSettings,
-  NAME_MAX_CHARS,
   SUSPICION_MAX_TIMEOUT_MULT,
   SUSPICION_MULT,
   VERSIONS,
@@ -20,7 +20,7 @@ import {
 
 type MemberState = keyof typeof NODE_STATE;
 
-export interface Member {
+export interface DemoMemberEntry {
   readonly name: string;
   endpoint: Endpoint;
   meta: Uint8Array;
@@ -48,9 +48,9 @@ type Accusation = Pick<MessageOf<'suspect'>, 'Node' | 'Incarnation' | 'From'>;
 
 export class MemberTable {
   readonly #options: TableOptions;
-  readonly #members = new Map<string, Member>();
+  readonly #members = new Map<string, DemoMemberEntry>();
   readonly #suspicions = new Map<string, Suspicion>();
-  readonly #self: Member;
+  readonly #self: DemoMemberEntry;
   #leaving = false;
   #stopped = false;
 
@@ -74,7 +74,7 @@ export class MemberTable {
    * Returns all known members, including this member and dead members. The objects belong to the table, so do not
    * modify them.
    */
-  all(): readonly Member[] {
+  all(): readonly DemoMemberEntry[] {
     return [...this.#members.values()];
   }
 
@@ -86,18 +86,18 @@ export class MemberTable {
     return name === this.#self.name;
   }
 
-  get(name: string): Member | undefined {
+  get(name: string): DemoMemberEntry | undefined {
     return this.#members.get(name);
   }
 
   alive(message: Alive): void {
-    const endpoint = endpointOf(message.Addr, message.Port);
+    const endpoint = decodeEndpoint(message.Addr, message.Port);
     const [min, max] = message.Vsn;
     // Reject invalid protocol versions, as memberlist's state.go does. Real members always send six version bytes, and
     // a shorter list crashes memberlist up to v0.6.0.
     if (endpoint === undefined || message.Vsn.length < VERSIONS.length || !min || !max || min > max) return;
     // A message that is too large for any packet would stay in the queue forever.
-    if (message.Node.length > NAME_MAX_CHARS || message.Meta.length > NODE_META_MAX_BYTES) return;
+    if (message.Node.length > DEMO_NAME_MAX_CHARS || message.Meta.length > NODE_META_MAX_BYTES) return;
     if (message.Node === this.#self.name) {
       this.#aliveSelf(message, endpoint);
       return;
@@ -138,7 +138,7 @@ export class MemberTable {
 
   suspect({ Node, Incarnation, From }: Accusation): void {
     const member = this.#members.get(Node);
-    if (member === undefined || Incarnation < member.incarnation || From.length > NAME_MAX_CHARS) return;
+    if (member === undefined || Incarnation < member.incarnation || From.length > DEMO_NAME_MAX_CHARS) return;
     const message = encodeMessage({ type: 'suspect', Node, Incarnation, From });
     const suspicion = this.#suspicions.get(Node);
     if (suspicion !== undefined) {
@@ -161,7 +161,7 @@ export class MemberTable {
 
   dead({ Node, Incarnation, From }: Accusation): void {
     const member = this.#members.get(Node);
-    if (member === undefined || Incarnation < member.incarnation || From.length > NAME_MAX_CHARS) return;
+    if (member === undefined || Incarnation < member.incarnation || From.length > DEMO_NAME_MAX_CHARS) return;
     this.#suspicions.get(Node)?.cancel();
     this.#suspicions.delete(Node);
     if (member.state === 'dead' || member.state === 'left') return;
@@ -244,7 +244,7 @@ export class MemberTable {
     this.#options.broadcast(name, encodeMessage({ type: 'alive', ...message }));
   }
 
-  #change(member: Member, state: MemberState): void {
+  #change(member: DemoMemberEntry, state: MemberState): void {
     member.state = state;
     member.changedMs = performance.now();
   }

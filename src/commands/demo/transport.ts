@@ -6,7 +6,7 @@ import { connect, createServer, Socket } from 'node:net';
 import type { Endpoint } from '../../proxy/contract.ts';
 import { STREAMS_MAX } from './settings.ts';
 
-export interface Transport {
+export interface DemoTransport {
   /** Sends one packet. As usual with UDP, it is silently dropped if it cannot be sent. */
   sendPacket(to: Endpoint, packet: Uint8Array): void;
   /**
@@ -21,7 +21,7 @@ export interface Transport {
 }
 
 /** Receives a member's inbound traffic. */
-export interface Arrivals {
+export interface InboundHandler {
   /** Handles a UDP packet. The implementation may keep the buffer after the call returns. */
   packet(packet: Uint8Array, from: Endpoint): void;
   /** Handles a TCP connection, which has `allowHalfOpen` set. The implementation must close the connection. */
@@ -32,7 +32,7 @@ export interface Arrivals {
  * Listens for UDP and TCP on `bind`. Rejects with the system's error, such as EADDRINUSE or EADDRNOTAVAIL, if binding
  * fails.
  */
-export async function createBareTransport(bind: Endpoint, arrivals: Arrivals): Promise<Transport> {
+export async function createBareTransport(bind: Endpoint, arrivals: InboundHandler): Promise<DemoTransport> {
   const open = new Set<Socket>();
   const server = createServer({ allowHalfOpen: true }, (socket) => {
     socket.on('error', () => socket.destroy());

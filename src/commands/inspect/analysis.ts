@@ -11,13 +11,13 @@ import type { Keyring } from '../../core/protocol/encryption.ts';
 import type { CodecFailure } from '../../core/protocol/reason.ts';
 import { createDissector, type Datagram, type Dissector } from './capture/dissect.ts';
 import type { CapturedFrame } from './capture/format.ts';
-import type { Connection, ConnectionEnd } from './capture/tcp.ts';
+import type { CapturedConnection, ConnectionEnd } from './capture/tcp.ts';
 import { Findings } from './findings.ts';
-import { createSender, NOBODY, Rings, type Sender } from './gossip.ts';
+import { CapturedRings, createSender, NOBODY, type Sender } from './gossip.ts';
 import { Merges } from './merges.ts';
 import { isSurelyGossip, joinTexts, mayBeGossip, type PacketContent, packetText, readPacket } from './packet.ts';
 import { type CaptureFinding, type FrameLine, type MessageCounts, timeText } from './report.ts';
-import { CollectBudget, Exchange, isGossip } from './stream.ts';
+import { CapturedExchange, CollectBudget, isGossip } from './stream.ts';
 import { Traffic } from './traffic.ts';
 
 /** Which ports carry gossip. */
@@ -51,7 +51,7 @@ export class Analysis {
   readonly ports: PortFilter;
   readonly dissector: Dissector;
   readonly findings: Findings;
-  readonly rings: Rings;
+  readonly rings: CapturedRings;
   readonly traffic = new Traffic();
   readonly budget = new CollectBudget();
   /** The number of TCP exchanges with missing bytes (`gaps`), and of those that began before the capture (`midway`). */
@@ -70,12 +70,12 @@ export class Analysis {
     this.#onFrame = onFrame;
     this.findings = new Findings(onFinding);
     this.#merges = new Merges(this.findings);
-    this.rings = new Rings(this.findings, this.#merges);
+    this.rings = new CapturedRings(this.findings, this.#merges);
     this.dissector = createDissector({
       isGossipPort: ports.matches,
       datagram: (datagram) => this.#takeDatagram(datagram),
       connection: (connection) =>
-        new Exchange(connection, {
+        new CapturedExchange(connection, {
           rings: this.rings,
           keyring,
           budget: this.budget,
@@ -102,7 +102,7 @@ export class Analysis {
     return !this.ports.any && this.ports.matches(port);
   }
 
-  #takeDialler(sender: Sender, { dialler, answerer }: Connection): void {
+  #takeDialler(sender: Sender, { dialler, answerer }: CapturedConnection): void {
     this.rings.frame(sender);
     // When both ends of a connection are on one host, the source address does not show which member dialled.
     if (dialler.address === answerer.address) return;
@@ -133,7 +133,7 @@ export class Analysis {
     this.#onFrame?.({ frame: number, at: timeText(atMs), ...route, label: sender.label, text: packetText(packet) });
   }
 
-  #takeExchange(exchange: Exchange, how: ConnectionEnd): void {
+  #takeExchange(exchange: CapturedExchange, how: ConnectionEnd): void {
     const { connection, header, bytes, missing, request, answer, moment } = exchange;
     // A health check connects and sends nothing.
     if (bytes === 0 && missing === 0) return;
@@ -202,7 +202,7 @@ export class Analysis {
     for (const failure of failures) this.#addFailure(origin, failure);
   }
 
-  #takeSide(origin: Origin, side: Exchange['request'], missing: number): void {
+  #takeSide(origin: Origin, side: CapturedExchange['request'], missing: number): void {
     if (side === undefined) return;
     const { kinds } = origin;
     for (const [kind, count] of Object.entries(side.kinds)) kinds[kind] = (kinds[kind] ?? 0) + count;

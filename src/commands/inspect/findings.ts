@@ -6,7 +6,7 @@ import type { Tuple } from '../../core/gossip/gossip.ts';
 import { tupleKey } from '../../core/gossip/gossip.ts';
 import { formatEndpoint } from '../../core/protocol/address.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
-import type { CaptureFinding, Evidence, LabelText, Observation } from './report.ts';
+import type { CaptureFinding, EvidenceFrame, LabelText, Observation } from './report.ts';
 
 /** The maximum number of tracked senders, and of labels per sender. */
 const SENDERS_MAX = 50_000;
@@ -18,14 +18,14 @@ const TUPLES_MAX = 100_000;
 const FINDINGS_MAX = 10_000;
 
 /** For each cluster label, the first frame in which it was seen. */
-type FirstSeen = Map<LabelText, Evidence>;
+type FirstSeen = Map<LabelText, EvidenceFrame>;
 
 /** The addresses at which gossip has reported one member name as alive. */
 interface Place {
   /** The `address:port` that gossip most recently reported for this name. */
   now: string;
   /** The first evidence for each `address:port` so far. */
-  readonly seen: Map<string, Evidence>;
+  readonly seen: Map<string, EvidenceFrame>;
   /** Whether two different members are known to use this name. */
   isShared: boolean;
 }
@@ -87,7 +87,7 @@ export class Findings {
   }
 
   /** Records that the member at `from` sent a frame to the member at `to`. */
-  sent(from: string, to: string, evidence: Evidence): void {
+  sent(from: string, to: string, evidence: EvidenceFrame): void {
     const labels = this.#senders.get(from);
     if (labels?.has(evidence.label) !== true) {
       if (!remember(this.#senders, from, evidence)) this.leftOut++;
@@ -101,7 +101,7 @@ export class Findings {
    * Records that the member at `from` answered a push/pull. `evidence` has the request's label, because responses carry
    * none.
    */
-  answered(from: string, evidence: Evidence): void {
+  answered(from: string, evidence: EvidenceFrame): void {
     const own = this.#senders.get(from);
     if (own === undefined) remember(this.#answered, from, evidence);
     const [first] = own?.values() ?? [];
@@ -111,9 +111,9 @@ export class Findings {
   }
 
   /** Records that gossip reports a member as alive. */
-  alive(tuple: Tuple, evidence: Evidence): void {
+  alive(tuple: Tuple, evidence: EvidenceFrame): void {
     const key = tupleKey(tuple);
-    const labels = this.#tuples.get(key) ?? new Map<LabelText, Evidence>();
+    const labels = this.#tuples.get(key) ?? new Map<LabelText, EvidenceFrame>();
     if (labels.size === 0) {
       if (this.#tuples.size === TUPLES_MAX) {
         this.leftOut++;
@@ -139,7 +139,7 @@ export class Findings {
     for (const evidence of this.#answered.get(member)?.values() ?? []) this.answered(member, evidence);
   }
 
-  #compareReached(to: string, evidence: Evidence): void {
+  #compareReached(to: string, evidence: EvidenceFrame): void {
     const own = this.#senders.get(to);
     if (own === undefined) remember(this.#reached, to, evidence);
     const [first] = own?.values() ?? [];
@@ -148,7 +148,7 @@ export class Findings {
     this.add('crosses_labels', sentence, [evidence, first]);
   }
 
-  #addTwoLabels(from: string, evidence: readonly Evidence[]): void {
+  #addTwoLabels(from: string, evidence: readonly EvidenceFrame[]): void {
     const kind = evidence.some(({ label }) => label === null) ? 'labelled_and_not' : 'two_labels';
     const names = evidence.map(({ label }) => `with ${labelName(label)}`).join(' and ');
     this.add(kind, `${from} sends ${names}`, evidence);
@@ -158,7 +158,7 @@ export class Findings {
    * Detects two members that use the same name. When a member restarts, its name moves to another address once. When
    * two members share a name, the name alternates between their addresses.
    */
-  #comparePlaces(tuple: Tuple, evidence: Evidence): void {
+  #comparePlaces(tuple: Tuple, evidence: EvidenceFrame): void {
     const where = formatEndpoint(tuple);
     const key = `${labelName(evidence.label)} ${tuple.name}`;
     let place = this.#places.get(key);
@@ -178,7 +178,7 @@ export class Findings {
     if (before === undefined && place.seen.size < SENDER_LABELS_MAX) place.seen.set(where, evidence);
   }
 
-  add(kind: CaptureFinding['kind'], sentence: string, evidence: readonly Evidence[]): void {
+  add(kind: CaptureFinding['kind'], sentence: string, evidence: readonly EvidenceFrame[]): void {
     if (this.#found.has(sentence)) return;
     if (this.#found.size === FINDINGS_MAX) {
       this.leftOut++;
@@ -199,7 +199,7 @@ export function labelName(label: LabelText): string {
  * Stores `evidence` under `key`, unless there already is evidence for the same cluster label. Returns false if a size
  * limit prevented that.
  */
-function remember(table: Map<string, FirstSeen>, key: string, evidence: Evidence): boolean {
+function remember(table: Map<string, FirstSeen>, key: string, evidence: EvidenceFrame): boolean {
   const labels = table.get(key);
   if (labels === undefined) {
     if (table.size === SENDERS_MAX) return false;

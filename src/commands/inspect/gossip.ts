@@ -13,12 +13,12 @@ import type { KvPair } from '../../core/protocol/dskit-ring.ts';
 import { sameBytes } from '../../core/protocol/label.ts';
 import { type Message, NODE_STATE, type PushPullNode } from '../../core/protocol/messages.ts';
 import type { Transport } from '../../core/protocol/stream-header.ts';
-import type { Endpoint, Moment } from './capture/tcp.ts';
+import type { CapturedEndpoint, Moment } from './capture/tcp.ts';
 import type { Findings } from './findings.ts';
 import type { Merges } from './merges.ts';
 import {
   type CapturedMember,
-  type Evidence,
+  type EvidenceFrame,
   type InstanceRow,
   type KeyRow,
   type LabelText,
@@ -34,7 +34,7 @@ export interface Sender {
   /** The frame's metadata, in the form that a GossipView needs. */
   readonly source: FrameSource;
   /** Returns the evidence that the member sent `what`. */
-  evidence(what: string): Evidence;
+  evidence(what: string): EvidenceFrame;
 }
 
 /**
@@ -45,7 +45,7 @@ export const NOBODY = '(hex text)';
 
 interface SenderOptions {
   /** Undefined if the frame came from a hex dump that has only the gossip payload, and therefore no addresses. */
-  readonly from: Endpoint | undefined;
+  readonly from: CapturedEndpoint | undefined;
   readonly label: Uint8Array;
   readonly transport: Transport;
   readonly kind: FrameSource['kind'];
@@ -110,7 +110,7 @@ interface LabelRing {
   lastMs: number;
 }
 
-export class Rings {
+export class CapturedRings {
   /** Frames that were skipped because the limit on labels was reached. */
   leftOut = 0;
   readonly #findings: Findings;
@@ -198,7 +198,7 @@ export class Rings {
     return counts.reduce((sum, count) => sum + count, 0);
   }
 
-  #named(tuple: Tuple, isAlive: boolean, evidence: Evidence): void {
+  #named(tuple: Tuple, isAlive: boolean, evidence: EvidenceFrame): void {
     this.#merges.named(tuple, evidence);
     if (isAlive) this.#findings.alive(tuple, evidence);
   }

@@ -13,7 +13,7 @@ import { labelText } from './gossip.ts';
 import { readInput } from './input.ts';
 import type { CaptureFinding, FrameLine, LabelText, Report } from './report.ts';
 import { Progress } from './terminal/progress.ts';
-import { findingText, frameText, reportText, summaryText } from './terminal/text.ts';
+import { captureFindingText, frameText, reportText, summaryText } from './terminal/text.ts';
 
 export interface InspectFlags {
   readonly json?: boolean;
@@ -151,7 +151,7 @@ class Output {
     const { json, follow } = this.#flags;
     if (follow !== true) return;
     if (json === true) this.#lines.push(JSON.stringify({ type: 'finding', ...finding }));
-    else this.#lines.push(findingText(finding, process.stdout));
+    else this.#lines.push(captureFindingText(finding, process.stdout));
   }
 
   frame(line: FrameLine): void {

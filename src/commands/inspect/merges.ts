@@ -9,7 +9,7 @@ import type { Tuple } from '../../core/gossip/gossip.ts';
 import { formatEndpoint } from '../../core/protocol/address.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import { type Findings, labelName } from './findings.ts';
-import type { Evidence } from './report.ts';
+import type { EvidenceFrame } from './report.ts';
 
 export interface TableRow extends Tuple {
   /** Alive or suspect. */
@@ -17,9 +17,9 @@ export interface TableRow extends Tuple {
 }
 
 /** All members that one side of a push/pull knows. */
-export interface Table {
+export interface CapturedTable {
   readonly rows: readonly TableRow[];
-  readonly evidence: Evidence;
+  readonly evidence: EvidenceFrame;
 }
 
 interface Sighting {
@@ -27,7 +27,7 @@ interface Sighting {
   readonly name: string;
   /** `address:port`. */
   readonly place: string;
-  readonly evidence: Evidence;
+  readonly evidence: EvidenceFrame;
 }
 
 interface Member extends Sighting {
@@ -63,7 +63,7 @@ export class Merges {
   }
 
   /** Records that gossip lists a member at an address. */
-  named(tuple: Tuple, evidence: Evidence): void {
+  named(tuple: Tuple, evidence: EvidenceFrame): void {
     const now = sightingOf(tuple, evidence);
     const key = `${labelName(evidence.label)} ${now.place}`;
     const first = this.#owners.get(key);
@@ -75,7 +75,7 @@ export class Merges {
   }
 
   /** Records the complete tables of one push/pull: the request, and the response if there was one. */
-  exchanged(tables: readonly Table[]): void {
+  exchanged(tables: readonly CapturedTable[]): void {
     const sides = tables.map(({ rows, evidence }) => rows.flatMap((row) => this.#memberOf(row, evidence) ?? []));
     const [asked = [], answered = []] = sides;
     const groups = groupsOf(sides.flat());
@@ -87,7 +87,7 @@ export class Merges {
     unite(groups);
   }
 
-  #memberOf(row: TableRow, evidence: Evidence): Member | undefined {
+  #memberOf(row: TableRow, evidence: EvidenceFrame): Member | undefined {
     const sighting = sightingOf(row, evidence);
     const key = `${labelName(evidence.label)} ${sighting.name}`;
     let member = this.#members.get(key);
@@ -101,7 +101,7 @@ export class Merges {
     return member;
   }
 
-  #met(one: readonly Member[], other: readonly Member[], tables: readonly Table[]): void {
+  #met(one: readonly Member[], other: readonly Member[], tables: readonly CapturedTable[]): void {
     // A ring's members can restart at the same addresses under new names. The old and new names then look like two
     // rings, so require each group to have an address that the other lacks.
     if (!hasOwnPlace(one, other) || !hasOwnPlace(other, one)) return;
@@ -130,7 +130,7 @@ export class Merges {
   }
 }
 
-function sightingOf(tuple: Tuple, evidence: Evidence): Sighting {
+function sightingOf(tuple: Tuple, evidence: EvidenceFrame): Sighting {
   return { name: escapeText(tuple.name), place: formatEndpoint(tuple), evidence };
 }
 
@@ -191,7 +191,7 @@ function handoverBetween(one: readonly Member[], other: readonly Member[]): Hand
  * ring had. That other ring may reach the pod before the pod has joined its own ring. The pod's table then lists two
  * alive members at the pod's address.
  */
-function handoverAtSender({ rows, evidence }: Table): Handover | undefined {
+function handoverAtSender({ rows, evidence }: CapturedTable): Handover | undefined {
   const [one, other] = rows.filter((row) => row.isLiving && formatEndpoint(row) === evidence.from);
   return one && other && [sightingOf(one, evidence), sightingOf(other, evidence)];
 }

@@ -19,7 +19,7 @@ export interface Report {
   readonly instances: readonly InstanceRow[];
   readonly findings: readonly CaptureFinding[];
   readonly observations: readonly Observation[];
-  readonly problems: readonly Problem[];
+  readonly problems: readonly FrameProblem[];
 }
 
 interface CaptureSummary {
@@ -114,7 +114,7 @@ export interface CaptureFinding {
     | 'answered_across_labels'
     | 'name_at_two_addresses';
   readonly sentence: string;
-  readonly evidence: readonly Evidence[];
+  readonly evidence: readonly EvidenceFrame[];
 }
 
 /** An event that accompanies a merge, but can also have harmless causes. */
@@ -123,7 +123,7 @@ export interface Observation extends Omit<CaptureFinding, 'kind'> {
 }
 
 /** A frame that supports a finding, an observation or a problem. */
-export interface Evidence {
+export interface EvidenceFrame {
   /** The frame's 1-based number in the capture, as in tcpdump and Wireshark. */
   readonly frame: number;
   readonly at: string | null;
@@ -138,13 +138,13 @@ export interface Evidence {
 }
 
 /** A group of malformed, harmful or unreadable frames that have the same sender, receiver and reason. */
-export interface Problem {
+export interface FrameProblem {
   readonly reason: string;
   readonly sentence: string;
   readonly source: string;
   readonly destination: string;
   readonly count: number;
-  readonly first: Evidence;
+  readonly first: EvidenceFrame;
 }
 
 /** A decoded packet, or a TCP exchange that has ended. */

@@ -23,14 +23,21 @@ import {
   type StreamHeader,
 } from '../../core/protocol/stream-header.ts';
 import { createStreamReader, type StreamReader } from '../../core/protocol/stream-message.ts';
-import type { Connection, ConnectionEnd, ConnectionSink, Endpoint, Moment, Side } from './capture/tcp.ts';
-import { createSender, type Rings, type Sender } from './gossip.ts';
-import type { Table, TableRow } from './merges.ts';
+import type {
+  CapturedConnection,
+  CapturedEndpoint,
+  ConnectionEnd,
+  ConnectionSink,
+  Moment,
+  Side,
+} from './capture/tcp.ts';
+import { type CapturedRings, createSender, type Sender } from './gossip.ts';
+import type { CapturedTable, TableRow } from './merges.ts';
 import { HARMFUL_PLAINTEXT, messageText } from './packet.ts';
 import type { Encryption, MessageCounts } from './report.ts';
 
 interface StreamOptions {
-  readonly rings: Rings;
+  readonly rings: CapturedRings;
   readonly keyring: Keyring | undefined;
   readonly budget: CollectBudget;
 }
@@ -39,14 +46,14 @@ interface ExchangeOptions extends StreamOptions {
   /** Called once the label of a gossip connection is known. */
   onLabel(dialler: Sender): void;
   /** Called when the connection has ended. The exchange's content is valid until the call returns. */
-  onEnd(exchange: Exchange, how: ConnectionEnd): void;
+  onEnd(exchange: CapturedExchange, how: ConnectionEnd): void;
 }
 
 const NO_BYTES = new Uint8Array(0);
 
 /** A connection and its messages. memberlist opens one connection for each request and its response. */
-export class Exchange implements ConnectionSink {
-  readonly connection: Connection;
+export class CapturedExchange implements ConnectionSink {
+  readonly connection: CapturedConnection;
   /**
    * The connection's transport and label. Undefined if the connection began before the capture, or ended before its
    * header was complete.
@@ -70,7 +77,7 @@ export class Exchange implements ConnectionSink {
   readonly #broken = new Set<Side>();
   #isRequestComplete = false;
 
-  constructor(connection: Connection, options: ExchangeOptions) {
+  constructor(connection: CapturedConnection, options: ExchangeOptions) {
     this.connection = connection;
     this.#options = options;
     this.#packet = new Collector(options.budget);
@@ -142,7 +149,7 @@ export class Exchange implements ConnectionSink {
     return side === 'dialler' ? this.request : this.answer;
   }
 
-  #sender(from: Endpoint): Sender {
+  #sender(from: CapturedEndpoint): Sender {
     const { transport = 'unknown', kind = 'stream', label = NO_BYTES } = this.header ?? {};
     return createSender({ from, label, transport, kind, moment: this.moment });
   }
@@ -182,7 +189,7 @@ export function isGossip({ transport }: StreamHeader): boolean {
  * the members of a ring use the same port. That assumption can be wrong behind NAT, or if both sides are on the same
  * host.
  */
-function memberOf({ dialler, answerer }: Connection, advertised: string): Endpoint {
+function memberOf({ dialler, answerer }: CapturedConnection, advertised: string): CapturedEndpoint {
   const [, address, port] = /^(.*):(\d{1,5})$/.exec(advertised) ?? [];
   const isOwn = address?.replace(/^\[|\]$/g, '') === dialler.address;
   return { address: dialler.address, port: isOwn ? Number(port) : answerer.port };
@@ -238,7 +245,7 @@ class StreamSide {
   }
 
   /** Returns the members of a push/pull, or undefined if any are missing. */
-  table(): Table | undefined {
+  table(): CapturedTable | undefined {
     if (this.#rows.length !== this.#rowsAnnounced) return undefined;
     return { rows: this.#rows, evidence: this.#sender.evidence('push/pull') };
   }

@@ -3,12 +3,12 @@
 import { labelName } from './findings.ts';
 import {
   type Encryption,
-  type Evidence,
+  type EvidenceFrame,
   type FlowRow,
+  type FrameProblem,
   type LabelRow,
   type LabelText,
   type MessageCounts,
-  type Problem,
   timeText,
 } from './report.ts';
 
@@ -51,7 +51,7 @@ export class Traffic {
   readonly leftOut = { flows: 0, labels: 0, problems: 0 };
   readonly #flows = new Map<string, Writable<FlowRow>>();
   readonly #labels = new Map<LabelText, LabelTraffic>();
-  readonly #problems = new Map<string, Writable<Problem>>();
+  readonly #problems = new Map<string, Writable<FrameProblem>>();
 
   /** Counts a frame, and returns its flow's message counts for the caller to update. */
   count(frame: TrafficFrame, sender: string): MessageCounts {
@@ -73,7 +73,7 @@ export class Traffic {
     return flow.kinds;
   }
 
-  addProblem(reason: string, sentence: string, source: string, destination: string, first: Evidence): void {
+  addProblem(reason: string, sentence: string, source: string, destination: string, first: EvidenceFrame): void {
     const key = `${reason} ${source} ${destination}`;
     const known = this.#problems.get(key);
     if (known !== undefined) known.count++;
@@ -99,7 +99,7 @@ export class Traffic {
     }));
   }
 
-  problems(): readonly Problem[] {
+  problems(): readonly FrameProblem[] {
     return [...this.#problems.values()];
   }
 

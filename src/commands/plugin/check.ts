@@ -9,7 +9,11 @@ import { kubectlFlags, type Target } from '../check/target.ts';
 /** The build puts `ringfence.js` in the same directory as the plugin's launcher. */
 const RINGFENCE = fileURLToPath(new URL('ringfence.js', import.meta.url));
 
-export async function check(target: Target, namespaces: readonly string[], args: readonly string[]): Promise<number> {
+export async function checkWithPlugin(
+  target: Target,
+  namespaces: readonly string[],
+  args: readonly string[],
+): Promise<number> {
   const flags = [...kubectlFlags(target), ...namespaces.map((namespace) => `--namespace=${namespace}`)];
   const child = spawn(process.execPath, [RINGFENCE, 'check', ...flags, ...args], { stdio: 'inherit' });
   process.once('exit', () => child.kill());

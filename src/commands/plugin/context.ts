@@ -4,7 +4,7 @@ import { settingsInPod } from '../../inputs/kubernetes/api.ts';
 import { fieldsOf, listOf, textOf } from '../../inputs/kubernetes/pod.ts';
 import { overridesCluster, type Target } from '../check/target.ts';
 import { KubectlError, queryKubectl } from './kubectl.ts';
-import { failure } from './messages.ts';
+import { pluginError } from './messages.ts';
 
 /**
  * The cluster that a plugin command works on. The plugin resolves the context once, and passes it to every kubectl
@@ -25,13 +25,13 @@ export async function resolveCluster(target: Target): Promise<Cluster> {
   if (context === '' && overridesCluster(target)) return target;
   if (contexts.length === 0) {
     if (requested === undefined && settingsInPod(process.env) !== undefined) return target;
-    if (kubeconfig !== undefined) throw failure(`${kubeconfig} is missing or has no context. Check --kubeconfig`);
-    throw failure('no kubeconfig with a context was found. Pass one with --kubeconfig FILE, or set KUBECONFIG');
+    if (kubeconfig !== undefined) throw pluginError(`${kubeconfig} is missing or has no context. Check --kubeconfig`);
+    throw pluginError('no kubeconfig with a context was found. Pass one with --kubeconfig FILE, or set KUBECONFIG');
   }
   const entry = contexts.find(({ name }) => name === context);
   if (entry === undefined) {
     const problem = context === '' ? 'no context is selected' : `the kubeconfig has no context named ${context}`;
-    throw failure(`${problem}. Pass one of these with --context: ${contexts.map(({ name }) => name).join(', ')}`);
+    throw pluginError(`${problem}. Pass one of these with --context: ${contexts.map(({ name }) => name).join(', ')}`);
   }
   return { ...target, context, defaultNamespace: textOf(fieldsOf(entry['context'])['namespace']) || undefined };
 }
@@ -41,7 +41,7 @@ async function readKubeconfig(kubeconfig: string | undefined): Promise<string> {
     return await queryKubectl({ kubeconfig }, ['config', 'view', '--output=json']);
   } catch (error) {
     if (!(error instanceof KubectlError)) throw error;
-    throw failure(`cannot read the kubeconfig: ${error.message}. Check --kubeconfig and KUBECONFIG`);
+    throw pluginError(`cannot read the kubeconfig: ${error.message}. Check --kubeconfig and KUBECONFIG`);
   }
 }
 

@@ -7,7 +7,7 @@ import { describeCluster, resolveCluster } from './context.ts';
 import type { PluginFlags } from './gateway-commands.ts';
 import { describeGateway, Gateways } from './gateways.ts';
 import { findInstallation } from './installation.ts';
-import { failure, note } from './messages.ts';
+import { note, pluginError } from './messages.ts';
 import { ADMIN_PORT, portForwardProbe } from './probe.ts';
 import { onlyRing } from './rings.ts';
 
@@ -27,7 +27,9 @@ export async function dashboard(flags: DashboardFlags): Promise<never> {
 
   const request = { pod: gateway.pod, port: ADMIN_PORT, localPort: flags.port };
   const forward = await startPortForward(cluster, request, SYSTEM_CLOCK).catch(({ message }: Error) => {
-    throw failure(`cannot start the port-forward${flags.port === undefined ? '' : '. Try another --port'}: ${message}`);
+    throw pluginError(
+      `cannot start the port-forward${flags.port === undefined ? '' : '. Try another --port'}: ${message}`,
+    );
   });
   const query = flags.ring === undefined ? '' : `?ring=${encodeURIComponent(flags.ring)}`;
   const url = `http://127.0.0.1:${forward.localPort}/${query}`;
@@ -37,7 +39,7 @@ export async function dashboard(flags: DashboardFlags): Promise<never> {
   if (flags.open && process.stdout.isTTY) openBrowser(url);
 
   const why = await forward.closed;
-  throw failure(
+  throw pluginError(
     `lost the connection to ${describeGateway(gateway.pod)} (${why}). Run the command again to use another gateway`,
   );
 }

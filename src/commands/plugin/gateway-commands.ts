@@ -15,10 +15,10 @@ import { type ExecMode, execRingfence } from './exec.ts';
 import { describeGateway, Gateways } from './gateways.ts';
 import { findInstallation, type GatewayFilter } from './installation.ts';
 import { leaseWarning, readLease } from './lease.ts';
-import { failure, note } from './messages.ts';
+import { note, pluginError } from './messages.ts';
 import { execProbe } from './probe.ts';
 import { onlyRing, requireOnlyRing } from './rings.ts';
-import type { Gateway } from './search.ts';
+import type { RespondingGateway } from './search.ts';
 
 export type PluginFlags = Target & GatewayFilter & Choice;
 
@@ -27,7 +27,7 @@ interface Connection {
   /** All gateway pods of the installation. */
   readonly pods: readonly Pod[];
   readonly gateways: Gateways;
-  readonly first: Gateway;
+  readonly first: RespondingGateway;
 }
 
 /** Shows the cursor and leaves the alternate screen, which a killed `watch` cannot do itself. */
@@ -38,7 +38,7 @@ const OUTCOME_UNKNOWN = 'The change may have been applied. Check the status befo
 const INCOMPLETE = 'Some nodes may still be filtering. Run the command again';
 
 /** `args` are the arguments that the plugin does not interpret. */
-export async function status(flags: PluginFlags, args: readonly string[]): Promise<number> {
+export async function statusInGateway(flags: PluginFlags, args: readonly string[]): Promise<number> {
   const { cluster, gateways, first } = await connect(flags, args);
   // The text report queries all nodes, but JSON output and a single fence's report come from one gateway.
   const isJson = args.some((arg) => /^(--json$|--output(=|$)|-o)/.test(arg));
@@ -58,7 +58,7 @@ export async function status(flags: PluginFlags, args: readonly string[]): Promi
   return isUnproven ? STATUS_EXIT.unknown : code;
 }
 
-export async function watch(flags: PluginFlags, args: readonly string[]): Promise<number> {
+export async function watchInGateway(flags: PluginFlags, args: readonly string[]): Promise<number> {
   const { cluster, gateways, first } = await connect(flags, args);
   const ring = flags.ring ?? onlyRing(first.overview);
   const gateway = await gateways.findWith(ring === undefined ? flags : { ...flags, ring }, first);
@@ -70,9 +70,9 @@ export async function watch(flags: PluginFlags, args: readonly string[]): Promis
   throw lost(gateway, RUN_AGAIN);
 }
 
-export async function stage(flags: PluginFlags, args: readonly string[]): Promise<number> {
+export async function stageInGateway(flags: PluginFlags, args: readonly string[]): Promise<number> {
   if (hasFlag(args, '--fence')) {
-    throw failure('stage changes a whole ring. Use --ring instead of --fence', EXIT.usage);
+    throw pluginError('stage changes a whole ring. Use --ring instead of --fence', EXIT.usage);
   }
   if (isEmergency(args)) {
     return change(flags, args, INCOMPLETE, ({ cluster, pods, first }, ring) =>
@@ -83,7 +83,7 @@ export async function stage(flags: PluginFlags, args: readonly string[]): Promis
   return changeInGateway(flags, ['stage', '--fleet'], args, mode);
 }
 
-export function rejoin(flags: PluginFlags, args: readonly string[]): Promise<number> {
+export function rejoinInGateway(flags: PluginFlags, args: readonly string[]): Promise<number> {
   return changeInGateway(flags, ['rejoin'], args, 'plain');
 }
 
@@ -130,7 +130,7 @@ async function change(
 
 async function connect(flags: PluginFlags, args: readonly string[]): Promise<Connection> {
   if (hasFlag(args, '--admin')) {
-    throw failure("remove --admin: the plugin uses your kubeconfig, and the gateway's own admin API", EXIT.usage);
+    throw pluginError("remove --admin: the plugin uses your kubeconfig, and the gateway's own admin API", EXIT.usage);
   }
   const cluster = await resolveCluster(flags);
   const { pods, candidates } = await findInstallation(cluster, flags);
@@ -146,6 +146,6 @@ function argsOf({ ring, fence }: Choice): readonly string[] {
   return [...(ring === undefined ? [] : [`--ring=${ring}`]), ...(fence === undefined ? [] : [`--fence=${fence}`])];
 }
 
-function lost({ pod }: Gateway, advice: string): Error {
-  return failure(`lost the connection to ${describeGateway(pod)}. ${advice}`);
+function lost({ pod }: RespondingGateway, advice: string): Error {
+  return pluginError(`lost the connection to ${describeGateway(pod)}. ${advice}`);
 }

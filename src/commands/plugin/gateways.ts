@@ -7,9 +7,9 @@ import { type Choice, chosenRings } from '../cli/client/overview.ts';
 import type { Cluster } from './context.ts';
 import { listCommand } from './installation.ts';
 import { likelyNodes, onNodesFirst } from './likely-nodes.ts';
-import { failure, note } from './messages.ts';
+import { note, pluginError } from './messages.ts';
 import { ringNames } from './rings.ts';
-import { type Gateway, type Probe, type SearchResult, searchGateways, type Unresponsive } from './search.ts';
+import { type Probe, type RespondingGateway, type SearchResult, searchGateways, type Unresponsive } from './search.ts';
 
 export class Gateways {
   readonly #cluster: Cluster;
@@ -25,18 +25,18 @@ export class Gateways {
   }
 
   /** Returns the first gateway that responds. Rejects with a CliError. */
-  async findAny(): Promise<Gateway> {
+  async findAny(): Promise<RespondingGateway> {
     const { found, unresponsive } = await this.#search(this.#pods, () => true);
     if (found !== undefined) return found;
     const first = unresponsive[0] as Unresponsive;
-    throw failure(`no gateway responds. See ${listCommand(this.#cluster, first.pod)} (${describeFailure(first)})`);
+    throw pluginError(`no gateway responds. See ${listCommand(this.#cluster, first.pod)} (${describeFailure(first)})`);
   }
 
   /**
    * Returns a gateway that has a fence in the chosen ring. The gateway passed as `first` is preferred. Rejects with a
    * CliError.
    */
-  async findWith(choice: Choice, first: Gateway): Promise<Gateway> {
+  async findWith(choice: Choice, first: RespondingGateway): Promise<RespondingGateway> {
     const hasChoice = (overview: Overview) => chosenRings(overview, choice).length > 0;
     if ((choice.ring ?? choice.fence) === undefined || hasChoice(first.overview)) return first;
     const likely = await likelyNodes(this.#cluster, choice);
@@ -47,7 +47,7 @@ export class Gateways {
   }
 
   /** Prints a line for each gateway that was passed over in favour of `chosen`. */
-  noteSkipped(chosen: Gateway): void {
+  noteSkipped(chosen: RespondingGateway): void {
     for (const skipped of this.#skipped.values()) {
       if (skipped.pod !== chosen.pod) note(`Skipped ${describeFailure(skipped)}`);
     }
@@ -59,13 +59,13 @@ export class Gateways {
     return result;
   }
 
-  #notFound({ ring, fence }: Choice, answered: readonly Gateway[]): Error {
+  #notFound({ ring, fence }: Choice, answered: readonly RespondingGateway[]): Error {
     const rings = [...new Set(answered.flatMap(({ overview }) => ringNames(overview)))].sort();
     if (ring !== undefined && !rings.includes(ring)) {
-      return failure(`no ring named ${ring}. Known rings: ${rings.join(', ') || 'none'}`);
+      return pluginError(`no ring named ${ring}. Known rings: ${rings.join(', ') || 'none'}`);
     }
     const wanted = fence === undefined ? `a fence in ring ${ring}` : `a fence named ${fence}`;
-    return failure(
+    return pluginError(
       `no gateway that responded (${answered.length} of ${this.#pods.length}) has ${wanted}. Check the gateway on a member's node, and choose it with --node`,
     );
   }

@@ -7,7 +7,7 @@ import { GATEWAY_PODS } from '../../modes/gateway/other-gateways.ts';
 import { commandFor } from '../check/target.ts';
 import { type Cluster, describeCluster } from './context.ts';
 import { KubectlError, queryKubectl } from './kubectl.ts';
-import { failure, forbidden } from './messages.ts';
+import { forbidden, pluginError } from './messages.ts';
 
 /** The namespace that the documentation installs into. */
 const USUAL_NAMESPACE = 'ringfence';
@@ -35,12 +35,12 @@ export async function findInstallation(cluster: Cluster, filter: GatewayFilter):
   if (installation === undefined || matching.length > 1) {
     const problem = installation === undefined ? `no installation named ${release}` : 'several installations';
     const choices = installations.map(([pod]) => flagsOf(pod)).join(', or ');
-    throw failure(`${describeCluster(cluster)} has ${problem}. Use ${choices}`);
+    throw pluginError(`${describeCluster(cluster)} has ${problem}. Use ${choices}`);
   }
   const running = installation.filter((pod) => pod.running && (node === undefined || pod.node === node));
   if (running.length === 0) {
     const where = node === undefined ? '' : ` on node ${node}`;
-    throw failure(`no gateway is running${where}. See ${listCommand(cluster, installation[0])}`);
+    throw pluginError(`no gateway is running${where}. See ${listCommand(cluster, installation[0])}`);
   }
   return { pods: installation, candidates: running.toSorted((a, b) => rankOf(a) - rankOf(b)) };
 }
@@ -67,7 +67,7 @@ async function searchNamespace(cluster: Cluster, namespace: string): Promise<rea
   const pods = await listPods(cluster, `--namespace=${namespace}`);
   if (pods === 'forbidden') throw forbidden('list on pods', namespace);
   if (pods.length > 0) return pods;
-  throw failure(
+  throw pluginError(
     `namespace ${namespace} of ${describeCluster(cluster)} has no gateways. Pass the namespace that Ringfence is installed in, or omit -n`,
   );
 }
@@ -76,7 +76,7 @@ async function searchCluster(cluster: Cluster): Promise<readonly Pod[]> {
   const pods = await listPods(cluster, '--all-namespaces');
   if (pods === 'forbidden') return searchLikelyNamespaces(cluster);
   if (pods.length > 0) return pods;
-  throw failure(
+  throw pluginError(
     `${describeCluster(cluster)} has no Ringfence gateways. Choose another cluster with --context, or install them: docs/install/kubernetes.md`,
   );
 }
@@ -87,7 +87,7 @@ async function searchLikelyNamespaces(cluster: Cluster): Promise<readonly Pod[]>
   const lists = await Promise.all(namespaces.map((namespace) => listPods(cluster, `--namespace=${namespace}`)));
   const pods = lists.flatMap((list) => (list === 'forbidden' ? [] : list));
   if (pods.length > 0) return pods;
-  throw failure(
+  throw pluginError(
     `you lack the RBAC permission to list pods across the cluster, and no gateway is visible in namespace ${namespaces.join(' or ')}. Pass the gateways' namespace with -n`,
   );
 }
@@ -102,6 +102,8 @@ async function listPods(cluster: Cluster, scope: string): Promise<readonly Pod[]
   } catch (error) {
     if (!(error instanceof KubectlError)) throw error;
     if (error.isForbidden) return 'forbidden';
-    throw failure(`cannot list pods in ${describeCluster(cluster)}. Check --context and your login: ${error.message}`);
+    throw pluginError(
+      `cannot list pods in ${describeCluster(cluster)}. Check --context and your login: ${error.message}`,
+    );
   }
 }

@@ -5,7 +5,7 @@ import { withDeadline } from '../check/deadline.ts';
 import { KUBECTL_MAX_MS, spawnKubectl } from '../check/kubectl.ts';
 import type { KubectlStderr } from '../check/kubectl-stderr.ts';
 import type { Target } from '../check/target.ts';
-import { failure } from './messages.ts';
+import { pluginError } from './messages.ts';
 
 /** The size limit of kubectl's output, which is enough for the gateway pods of 5,000 nodes. */
 const OUTPUT_MAX_BYTES = 256 * 1024 * 1024;
@@ -101,7 +101,7 @@ export function errorOf(stderr: KubectlStderr): KubectlError {
 }
 
 export function notStarted({ code, message }: NodeJS.ErrnoException): Error {
-  return failure(
+  return pluginError(
     code === 'ENOENT' ? 'kubectl is not on the PATH. Install it, and try again' : `cannot start kubectl: ${message}`,
   );
 }

@@ -3,7 +3,7 @@
 import { constants } from 'node:os';
 import { CommanderError } from 'commander';
 import { CliError, EXIT } from '../../base/process/exit.ts';
-import { failure } from './messages.ts';
+import { pluginError } from './messages.ts';
 import { createProgram } from './program.ts';
 
 async function main(argv: readonly string[]): Promise<number> {
@@ -16,7 +16,7 @@ async function main(argv: readonly string[]): Promise<number> {
     return exitCode;
   } catch (error) {
     if (error instanceof CommanderError) return error.exitCode === 0 ? EXIT.ok : EXIT.usage;
-    const known = error instanceof CliError ? error : failure(String((error as Error).stack ?? error));
+    const known = error instanceof CliError ? error : pluginError(String((error as Error).stack ?? error));
     process.stderr.write(`${known.message}\n`);
     return known.exitCode;
   }

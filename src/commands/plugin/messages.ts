@@ -2,7 +2,7 @@
 
 import { CliError, EXIT, oneLine } from '../../base/process/exit.ts';
 
-export function failure(message: string, exitCode: number = EXIT.failure): CliError {
+export function pluginError(message: string, exitCode: number = EXIT.failure): CliError {
   return new CliError(exitCode, [oneLine(`kubectl ringfence: ${message}`)]);
 }
 
@@ -11,7 +11,7 @@ export function failure(message: string, exitCode: number = EXIT.failure): CliEr
  * pods/exec`.
  */
 export function forbidden(permission: string, namespace: string): CliError {
-  return failure(
+  return pluginError(
     `you lack the RBAC permission ${permission} in namespace ${namespace}. Ask for the Role in docs/reference/kubectl-plugin.md`,
   );
 }

@@ -3,7 +3,7 @@
 import { Command, InvalidArgumentError } from 'commander';
 import { VERSION } from '../../base/process/version.ts';
 import { addTargetFlags, type Target } from '../check/target.ts';
-import { check } from './check.ts';
+import { checkWithPlugin } from './check.ts';
 import type { DashboardFlags } from './dashboard.ts';
 import type { PluginFlags } from './gateway-commands.ts';
 
@@ -69,7 +69,7 @@ export function createProgram(finish: (exitCode: number) => void): Command {
       .allowExcessArguments()
       .action(async () => {
         const commands = await import('./gateway-commands.ts');
-        finish(await commands[name](flagsOf(command), command.args));
+        finish(await commands[`${name}InGateway`](flagsOf(command), command.args));
       });
 
   passThrough(gatewayCommand('status', 'show the health and the members of each ring, across all nodes'), 'status')
@@ -98,7 +98,7 @@ export function createProgram(finish: (exitCode: number) => void): Command {
     .addHelpText('after', CHECK_HELP)
     .action(async (_, { args }: Command) => {
       const flags = program.opts<GlobalFlags>();
-      finish(await check(flags, flags.namespace ?? [], args));
+      finish(await checkWithPlugin(flags, flags.namespace ?? [], args));
     });
   return program;
 }

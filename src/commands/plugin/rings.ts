@@ -3,7 +3,7 @@
 import { EXIT } from '../../base/process/exit.ts';
 import type { Overview } from '../../report/admin/overview/model.ts';
 import { clusterRows } from '../cli/client/cluster.ts';
-import { failure } from './messages.ts';
+import { pluginError } from './messages.ts';
 
 /** The rings on the gateway's node, and those on other nodes that the leader has reported. */
 export function ringNames(overview: Overview): readonly string[] {
@@ -23,5 +23,5 @@ export function onlyRing(overview: Overview): string | undefined {
 export function requireOnlyRing(overview: Overview): string {
   const ring = onlyRing(overview);
   if (ring !== undefined) return ring;
-  throw failure(`choose a ring with --ring. Known rings: ${ringNames(overview).join(', ') || 'none'}`, EXIT.usage);
+  throw pluginError(`choose a ring with --ring. Known rings: ${ringNames(overview).join(', ') || 'none'}`, EXIT.usage);
 }

@@ -20,7 +20,7 @@ export const PROBES_MAX = 20;
  */
 export type Probe = (pod: Pod, deadline: AbortSignal) => Promise<Overview>;
 
-export interface Gateway {
+export interface RespondingGateway {
   readonly pod: Pod;
   readonly overview: Overview;
 }
@@ -31,9 +31,9 @@ export interface Unresponsive {
 }
 
 export interface SearchResult {
-  readonly found: Gateway | undefined;
+  readonly found: RespondingGateway | undefined;
   /** The gateways that answered, but were not suitable. */
-  readonly unsuitable: readonly Gateway[];
+  readonly unsuitable: readonly RespondingGateway[];
   /**
    * The gateways that failed or had not answered when the search ended. If `found` is set, this lists only the gateways
    * that come before it in the order of preference.
@@ -48,14 +48,14 @@ export function searchGateways(
   clock: Clock,
 ): Promise<SearchResult> {
   const waiting = pods.slice(0, PROBES_MAX);
-  const unsuitable: Gateway[] = [];
+  const unsuitable: RespondingGateway[] = [];
   const unanswered = new Map<Pod, string>();
   const search = new AbortController();
   let running = 0;
   let cancelTimer = (): void => {};
 
   return new Promise<SearchResult>((resolve, reject) => {
-    const finish = (found: Gateway | undefined) => {
+    const finish = (found: RespondingGateway | undefined) => {
       const unresponsive = [...unanswered]
         .filter(([pod]) => found === undefined || pods.indexOf(pod) < pods.indexOf(found.pod))
         .map(([pod, why]) => ({ pod, why }));

@@ -20,7 +20,7 @@ import {
 } from './stage-guard.ts';
 
 /** How often the fence checks whether it can make the next automatic stage change. */
-export const CHECK_INTERVAL_MS = 1_000;
+export const AUTO_CHECK_INTERVAL_MS = 1_000;
 
 /**
  * The minimum time between two log lines that say why the automatic stage change is waiting. The reason changes often
@@ -162,7 +162,7 @@ export function createAuto(options: AutoOptions): Auto {
       return to && `${to}: the stage has just changed, so the next one has not been checked yet`;
     },
     start() {
-      cancel ??= every(clock, CHECK_INTERVAL_MS, tick);
+      cancel ??= every(clock, AUTO_CHECK_INTERVAL_MS, tick);
     },
     stop() {
       cancel?.();

@@ -109,7 +109,7 @@ interface StageTransition {
   readonly to: Stage;
 }
 
-export interface Command extends StageTransition {
+export interface ManualCommand extends StageTransition {
   /** Whether `to` is the lowest stage that this fence supports. */
   readonly isLowest: boolean;
   readonly isFleet: boolean;
@@ -123,7 +123,7 @@ export interface Command extends StageTransition {
  * already at the requested stage, only a forced command is recorded. Such a command renews an existing `down` record.
  * If there is none, the command creates one only if the fence is at its lowest stage.
  */
-export function afterCommand(own: ManualStep | undefined, command: Command): ManualStep | undefined {
+export function afterCommand(own: ManualStep | undefined, command: ManualCommand): ManualStep | undefined {
   const { from, to, isLowest, isFleet, order, goal } = command;
   const taken = { stage: to, sequence: order.sequence, atMs: order.atMs, isFleet, from, goal };
   if (from !== to) return { ...taken, kind: isBelow(to, from) ? 'down' : 'up' };

@@ -14,7 +14,7 @@ import {
   stage,
   string,
   strings,
-  time,
+  timestamp,
 } from './fields.ts';
 import { peerFenceSchema } from './peer-fence.ts';
 import { fallbackSchema, removableSchema, sourceSchema, unlabelledSchema } from './peer-parts.ts';
@@ -27,7 +27,7 @@ const briefFenceSchema = peerFenceSchema.extend({
   ringKey: optionalString,
   /** What set the stage, and when. */
   origin: string,
-  since: time,
+  since: timestamp,
   auto: boolean,
   waitsFor: nullableString,
 });
@@ -66,7 +66,13 @@ const memberSchema = z.object({
   probe: z.object({ packet: probeLegSchema, stream: probeLegSchema }).nullable(),
   /** The last query to the member's fence. `outcome` is `fence`, `none` or `unknown`. */
   fence: z
-    .object({ outcome: string, stage: nullableStage, problem: nullableString, at: time, isOutdated: optionalBoolean })
+    .object({
+      outcome: string,
+      stage: nullableStage,
+      problem: nullableString,
+      at: timestamp,
+      isOutdated: optionalBoolean,
+    })
     .nullable(),
   belongs: nullableString.optional(),
   evidence: nullableString.optional(),
@@ -92,7 +98,7 @@ const fenceSchema = briefFenceSchema.extend({
   /** Allowlisted addresses that recently sent the cluster label. They stand in for the members after a restart. */
   labelledPeers: strings.optional(),
   /** When the response was built. */
-  at: time,
+  at: timestamp,
   next: nullableStage,
   readyToAdvance: boolean,
   /** One entry for each stage that the fence can move to. */

@@ -20,7 +20,7 @@ export const stage = z.enum(STAGES);
 export const nullableStage = stage.nullable();
 
 /** ISO 8601, in UTC. */
-export const time = string;
+export const timestamp = string;
 /** Null means never. */
 export const nullableTime = nullableString;
 

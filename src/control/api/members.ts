@@ -9,7 +9,7 @@ import {
   optionalBoolean,
   optionalString,
   string,
-  time,
+  timestamp,
 } from './fields.ts';
 
 function truncated<Row extends z.ZodType>(row: Row): z.ZodObject<{ total: z.ZodNumber; rows: z.ZodArray<Row> }> {
@@ -23,15 +23,15 @@ const memberSchema = z.object({
   address: string,
   port: number,
   state: string,
-  stateSince: time,
+  stateSince: timestamp,
   incarnation: number,
   protocol: versions,
   delegate: versions,
   meta: string,
   zone: nullableString,
   role: nullableString,
-  firstSeen: time,
-  lastSeen: time,
+  firstSeen: timestamp,
+  lastSeen: timestamp,
   lastHeard: nullableTime,
   labelState: nullableString,
   sealForm: nullableString,
@@ -47,7 +47,7 @@ export type GossipMember = Infer<typeof memberSchema>;
 
 /** The frame that mentioned a member. */
 const mentionSchema = z.object({
-  at: time,
+  at: timestamp,
   text: string,
   message: string,
   by: string,
@@ -67,8 +67,8 @@ const sightingSchema = z.object({
   port: number,
   label: string,
   own: boolean,
-  firstSeen: time,
-  lastSeen: time,
+  firstSeen: timestamp,
+  lastSeen: timestamp,
   broughtBy: mentionSchema,
 });
 export type ShownSighting = Infer<typeof sightingSchema>;
@@ -79,8 +79,8 @@ const kvKeySchema = z.object({
   bytes: number,
   deleted: boolean,
   unreadable: number,
-  firstSeen: time,
-  lastSeen: time,
+  firstSeen: timestamp,
+  lastSeen: timestamp,
 });
 export type ShownKvKey = Infer<typeof kvKeySchema>;
 
@@ -94,8 +94,8 @@ const instanceSchema = z.object({
   heartbeat: number,
   tokens: number,
   outside: nullableString,
-  firstSeen: time,
-  lastSeen: time,
+  firstSeen: timestamp,
+  lastSeen: timestamp,
 });
 export type ShownInstance = Infer<typeof instanceSchema>;
 
@@ -104,8 +104,8 @@ const alarmSchema = z.object({
   name: string,
   address: string,
   port: number,
-  since: time,
-  lastSeen: time,
+  since: timestamp,
+  lastSeen: timestamp,
   label: string,
   broughtBy: mentionSchema,
   foreignSighting: mentionSchema,
@@ -121,7 +121,7 @@ const warningSchema = z.object({
   key: nullableString,
   leaving: optionalBoolean,
   broughtBy: nullableString.optional(),
-  since: time,
+  since: timestamp,
 });
 export type ShownWarning = Infer<typeof warningSchema>;
 

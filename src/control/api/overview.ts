@@ -29,20 +29,20 @@ import {
   stage,
   string,
   strings,
-  time,
+  timestamp,
 } from './fields.ts';
 import { memberFactsSchema } from './handover-facts.ts';
 import { answerSchema, findingSchema, labelHandoverSchema, signalSchema, verdictSchema } from './summaries.ts';
 
 /** ISO 8601, in UTC. */
-export type Time = Infer<typeof time>;
+export type Time = Infer<typeof timestamp>;
 
 /** The last time that something happened. `lately` stands for any time in the last two minutes. Null means never. */
 const lastTime = nullableString;
 export type LastTime = Infer<typeof lastTime>;
 
 /** The server's clock, from which clients compute how long ago a Time was. */
-export const serverTimeSchema = z.object({ now: time });
+export const serverTimeSchema = z.object({ now: timestamp });
 export type ServerTime = Infer<typeof serverTimeSchema>;
 
 /** The first rows of a list, and how long the list is. */
@@ -152,7 +152,7 @@ const traffic = {
   rejected: number,
   /** The number of frames that were allowed only because the fence was at `observe`. */
   letIn: number,
-  last: time,
+  last: timestamp,
 };
 
 /** A sender of foreign traffic that is not in the ring. */
@@ -193,8 +193,8 @@ const rejectionSchema = z.object({
   wouldRejectAt: nullableStage,
   /** The number of frames that this row has counted, from the time in `first` onwards. */
   count: number,
-  first: time,
-  last: time,
+  first: timestamp,
+  last: timestamp,
 });
 export type ShownRejection = Infer<typeof rejectionSchema>;
 
@@ -272,7 +272,7 @@ export type Rung = Infer<typeof rungSchema>;
 const ladderSchema = z.object({
   /** The lowest stage among this process's fences in the ring. */
   stage,
-  since: time,
+  since: timestamp,
   advice: adviceSchema,
   /** All four stages, lowest first. */
   rungs: z.array(rungSchema),
@@ -284,7 +284,7 @@ export type Ladder = Infer<typeof ladderSchema>;
 const arrivalSchema = z.object({
   cluster: string,
   members: bounded(z.object({ name: string, address: string })),
-  at: time,
+  at: timestamp,
   /**
    * How the members arrived, such as "Introduced by a push/pull from 10.0.0.9:7946 (inbound connection, native
    * transport)."
@@ -379,7 +379,7 @@ const ringSchema = z.object({
   /** Details of the fence itself: its app, mode, allowlist and quarantine setting. */
   facts: z.array(z.object({ name: string, value: string })),
   /** When the first of this process's fences in the ring began to observe its gossip. */
-  since: time,
+  since: timestamp,
   labelHandover,
   /** Internal. Set outside gateways, where `ringfence status` derives `labelHandover` from these facts. */
   handoverFacts: processFactsSchema.optional(),
@@ -453,7 +453,7 @@ const downtimeSchema = z.object({
   /** What the kernel fallback did in the meantime, and how to find the cause. */
   text: string,
   /** When the last downtime ended. */
-  until: time,
+  until: timestamp,
 });
 export type DowntimeOverview = Infer<typeof downtimeSchema>;
 
@@ -461,7 +461,7 @@ export type DowntimeOverview = Infer<typeof downtimeSchema>;
 const storySchema = z.object({
   title: string,
   /** The demo's events, oldest first. */
-  steps: z.array(z.object({ at: time, text: string, command: optionalString })),
+  steps: z.array(z.object({ at: timestamp, text: string, command: optionalString })),
   /** Whether the demo has finished. */
   ended: boolean,
   /** The command that repairs a merge, by ring ID. The demo has no configuration file to edit. */

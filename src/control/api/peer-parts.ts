@@ -9,15 +9,15 @@ import {
   number,
   optionalString,
   string,
-  time,
+  timestamp,
 } from './fields.ts';
 
 /** A peer that used to send the cluster label, but has gone back to sending unlabelled frames. */
-export const fallbackSchema = z.object({ name: nullableString, address: essentialString, last: time });
+export const fallbackSchema = z.object({ name: nullableString, address: essentialString, last: timestamp });
 export type LabelFallback = Infer<typeof fallbackSchema>;
 
 /** A peer's recent unlabelled frames. */
-export const unlabelledSchema = z.object({ count: number, since: time, last: time }).nullable();
+export const unlabelledSchema = z.object({ count: number, since: timestamp, last: timestamp }).nullable();
 export type UnlabelledFrames = Infer<typeof unlabelledSchema>;
 
 /** A source of the allowlist, with its last result. */
@@ -29,7 +29,7 @@ export const sourceSchema = z.object({
   /** `dns` or `pods`. */
   kind: optionalString,
 });
-export type SourceStatus = Infer<typeof sourceSchema>;
+export type ReportedSource = Infer<typeof sourceSchema>;
 
 /** Whether gossip with the peers would continue without the fence. */
 export const removableSchema = z.object({ yes: boolean, why: string });

@@ -1,6 +1,6 @@
 /** `GET /api/v1/peers` and `GET /api/v1/rejections`: the peers that a fence has seen, and what it rejected recently. */
 import * as z from 'zod';
-import { boolean, type Infer, nullableString, nullableTime, number, stage, string, time } from './fields.ts';
+import { boolean, type Infer, nullableString, nullableTime, number, stage, string, timestamp } from './fields.ts';
 import { unlabelledSchema } from './peer-parts.ts';
 
 const peerSchema = z.object({
@@ -39,8 +39,8 @@ const rejectionSchema = z.object({
   peer: string,
   /** Further information about the peer, such as "not in DNS yet". */
   why: nullableString.optional(),
-  firstSeen: time,
-  lastSeen: time,
+  firstSeen: timestamp,
+  lastSeen: timestamp,
 });
 
 export const rejectionsSchema = z.object({

@@ -13,7 +13,7 @@ import { type Infer, isEssential } from './fields.ts';
 export const UNREADABLE = '?';
 
 /** The maximum number of rows that are read from a list. A fence never sends more. */
-export const ROWS_MAX = 2_000;
+export const READ_ROWS_MAX = 2_000;
 
 const INVALID = Symbol('invalid');
 
@@ -88,7 +88,7 @@ function read(schema: Schema, value: unknown): unknown {
 
 function readList(rowSchema: Schema, sent: readonly unknown[]): unknown {
   const rows = sent
-    .slice(0, ROWS_MAX)
+    .slice(0, READ_ROWS_MAX)
     .map((row) => read(rowSchema, row))
     .filter((row) => row !== INVALID);
   if (sent.every((row, i) => row === rows[i])) return sent;

@@ -14,7 +14,7 @@ import {
   stage,
   string,
   strings,
-  time,
+  timestamp,
 } from './fields.ts';
 import { podSchema, shownFindingSchema } from './overview.ts';
 import { fallbackSchema, removableSchema, sourceSchema } from './peer-parts.ts';
@@ -38,7 +38,7 @@ const downtimeSchema = z.object({
   fences: number,
   count: number,
   seconds: number,
-  until: time,
+  until: timestamp,
   passed: number,
   dropped: number,
   /** Null once the downtime is no longer reported as a finding. */
@@ -59,7 +59,7 @@ export type MarksStatus = Infer<typeof marksSchema>;
 /** Null if marks are not used, or if nothing is known about them yet. */
 const marks = marksSchema.nullable().optional();
 
-const mergeFindings = truncated(z.object({ since: time, text: string }));
+const mergeFindings = truncated(z.object({ since: timestamp, text: string }));
 
 /** The ring as the fence sees it in gossip. */
 const gossipSchema = z.object({
@@ -91,7 +91,7 @@ export type EncryptionStatus = Infer<typeof encryptionSchema>;
 
 const adoptionStatusSchema = z.object({
   origin: string,
-  since: time,
+  since: timestamp,
   starting: boolean,
   auto: boolean,
   waitsFor: nullableString,
@@ -142,14 +142,14 @@ const fenceSchema = z.object({
   sessions: number,
   streams: z.object({ inbound: number, outbound: number }),
   foreignPeers: number,
-  foreignLabels: z.array(z.object({ label: string, count: number, lastSeen: time })),
+  foreignLabels: z.array(z.object({ label: string, count: number, lastSeen: timestamp })),
   /** Null while inspection is off. */
   ring: gossipSchema.nullable(),
   inspectionSkipped: counts,
   quarantine: z.object({ on: boolean, foreigners: number, stripped: number, dropped: number }),
   encryption: encryptionSchema,
   /** Null if the fence does not terminate TLS. */
-  tls: z.object({ notAfter: time, problem: nullableString }).nullable(),
+  tls: z.object({ notAfter: timestamp, problem: nullableString }).nullable(),
   adoption: adoptionStatusSchema,
   /** The texts of the findings that have `isListed` set. */
   notes: strings,
@@ -184,7 +184,7 @@ const rejectedPeerSchema = z.object({
   label: string,
   wouldRejectAt: nullableStage,
   count: number,
-  lastSeen: time,
+  lastSeen: timestamp,
 });
 export type RejectedPeer = Infer<typeof rejectedPeerSchema>;
 

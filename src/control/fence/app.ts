@@ -8,7 +8,7 @@ import type { LearnedLabel } from '../../core/policy/learned-label.ts';
 import type { PushPullNode } from '../../core/protocol/messages.ts';
 import { appSeals } from '../../proxy/app.ts';
 import type { MemberTransport } from '../probe/member-stream.ts';
-import { detectTransport } from '../probe/ping.ts';
+import { mostUsedTransport } from '../probe/ping.ts';
 import { type PushPullAnswer, pushPull } from '../probe/push-pull.ts';
 import { createSingleFlight } from '../probe/shared-answers.ts';
 import { keyringInUse, sendToApp } from './app-connection.ts';
@@ -41,7 +41,7 @@ export class FenceApp implements App {
 
   transport(): MemberTransport | undefined {
     const { transport } = this.#fence.tls.streams;
-    return transport === 'auto' ? detectTransport(this.#fence.counterBuffers()) : transport;
+    return transport === 'auto' ? mostUsedTransport(this.#fence.counterBuffers()) : transport;
   }
 
   table(contact: AppContact): Promise<PushPullAnswer> {

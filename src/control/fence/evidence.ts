@@ -21,8 +21,8 @@ import {
   type LabelRegression,
   labelRegressionsOf,
   type ProbeReport,
+  type QueriedMember,
   type StaleDestination,
-  type Target,
 } from '../adoption/readiness/evidence.ts';
 import { needsFreshAnswers } from '../adoption/readiness/fresh-answers.ts';
 import { labellingSince } from '../adoption/readiness/fully-fenced.ts';
@@ -109,8 +109,8 @@ export interface EvidenceParts {
   };
   /** Returns the gossip port that an SRV record or a pod gives for the address. */
   listedPortAt?(address: string): number | undefined;
-  probe(target: Target): ProbeReport | undefined;
-  fence(target: Target): FenceReport | undefined;
+  probe(target: QueriedMember): ProbeReport | undefined;
+  fence(target: QueriedMember): FenceReport | undefined;
   /**
    * Whether the admin API at the address has been queried. Also true if this fence does not query admin APIs at all.
    */
@@ -335,7 +335,7 @@ function mayStillBeAtAddress(state: Evidence['state']): boolean {
   return state !== 'dead' && state !== 'left';
 }
 
-function targetOf({ name, address, port }: Evidence): Target {
+function targetOf({ name, address, port }: Evidence): QueriedMember {
   return { name, address, port };
 }
 

@@ -25,7 +25,7 @@ import { type AddressChecks, createLabelCheck, createTemporaryAdmission } from '
 import { queryUnlistedPeers } from '../identity/unlisted-pods.ts';
 import { UnreachableMembers } from '../identity/unreachable-members.ts';
 import { createIdentityProbe } from '../probe/identity-probe.ts';
-import { detectTransport } from '../probe/ping.ts';
+import { mostUsedTransport } from '../probe/ping.ts';
 import type { ProbeTarget } from '../probe/prober.ts';
 import type { FenceEvidence } from './evidence.ts';
 import type { OwnAddresses } from './own-addresses.ts';
@@ -272,7 +272,7 @@ function composeKnownMembers(
         ownMs: (address) => (recall(address)?.proven === true ? fence.proofs.ownLabelMs(address) : 0),
       };
     },
-    transport: () => detectTransport(fence.counterBuffers()),
+    transport: () => mostUsedTransport(fence.counterBuffers()),
     app: () => fence.appLabel.learned,
     appPort: () => unusedPort.state(),
     joins: gossip?.indirectJoins,

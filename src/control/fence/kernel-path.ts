@@ -6,7 +6,7 @@
 import { readStripped } from '../../core/policy/counters.ts';
 import { whyKernelPathIsClosed } from '../adoption/readiness/kernel-path.ts';
 import type { StageMachine } from '../adoption/stage-guard.ts';
-import { detectTransport } from '../probe/ping.ts';
+import { mostUsedTransport } from '../probe/ping.ts';
 import type { FenceEvidence } from './evidence.ts';
 import { isAdvancing } from './pace.ts';
 import type { FenceParts } from './parts.ts';
@@ -91,7 +91,7 @@ export class KernelPath {
     const { gossip } = inspection;
     const findings = gossip && [gossip.alarms(nowMs), gossip.warnings(nowMs), gossip.quarantineRules(nowMs).instances];
     return {
-      isDskit: tls.streams.tls === undefined && detectTransport(this.#fence.counterBuffers()) === 'dskit',
+      isDskit: tls.streams.tls === undefined && mostUsedTransport(this.#fence.counterBuffers()) === 'dskit',
       isAppUp: path.appUp() === true,
       hasSecondLabel: config.secondLabel !== undefined,
       isAdvancing: isAdvancing(this.#fence, this.#parts.machine),

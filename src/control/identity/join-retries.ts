@@ -13,7 +13,7 @@ import type { QuarantineSet } from '../../core/gossip/merge/quarantine.ts';
 import type { OpenJoin, OpenJoins } from '../../core/gossip/open-joins.ts';
 import { NODE_STATE, type PushPullNode } from '../../core/protocol/messages.ts';
 import type { PushPullAnswer } from '../probe/push-pull.ts';
-import { halfOf, type JoinFacts, type Table, type Veto, vetoOfLateJoin } from './join-veto.ts';
+import { halfOf, type JoinFacts, type MemberTableAnswer, type Veto, vetoOfLateJoin } from './join-veto.ts';
 
 /** How often the fence checks for joins that got no response. A normal join gets its response within this time. */
 const POLL_INTERVAL_MS = 1_000;
@@ -188,7 +188,12 @@ async function introduce(options: JoinRetriesOptions, join: OpenJoin, wereRowsSe
   return 'rows_sent';
 }
 
-function vetoAgainst(options: JoinRetriesOptions, join: OpenJoin, ofApp: Table, ofPeer: Table): Veto | undefined {
+function vetoAgainst(
+  options: JoinRetriesOptions,
+  join: OpenJoin,
+  ofApp: MemberTableAnswer,
+  ofPeer: MemberTableAnswer,
+): Veto | undefined {
   const facts = options.facts();
   const quarantine = options.quarantine();
   // Do not retry while the app or the peer lists an alive member that is not on the allowlist. An app that ran without
@@ -199,7 +204,7 @@ function vetoAgainst(options: JoinRetriesOptions, join: OpenJoin, ofApp: Table, 
   );
   if (disallowed !== undefined)
     return { code: 'not_admitted', name: disallowed.Name, address: addressText(disallowed.Addr) };
-  const passing = ({ rows, instances }: Table) =>
+  const passing = ({ rows, instances }: MemberTableAnswer) =>
     halfOf({
       rows: rows.filter(({ Name, Addr, Port }) => !quarantine?.foreignAlive(Name, Addr, Port)),
       instances: instances?.filter(({ id, address }) => !quarantine?.instances.has(id, address)),

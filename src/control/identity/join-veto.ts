@@ -11,7 +11,7 @@ import { NODE_STATE } from '../../core/protocol/messages.ts';
 import type { Ownership, OwnershipOf } from '../adoption/readiness/ownership.ts';
 import type { PushPullAnswer } from '../probe/push-pull.ts';
 
-export type Table = Extract<PushPullAnswer, { outcome: 'table' }>;
+export type MemberTableAnswer = Extract<PushPullAnswer, { outcome: 'table' }>;
 
 /** One half of a split ring, as one member described it in response to a push/pull. */
 export interface RingHalf {
@@ -28,7 +28,7 @@ export interface HalfInstance {
   readonly ip: string | undefined;
 }
 
-export function halfOf({ rows, instances }: Pick<Table, 'rows' | 'instances'>): RingHalf {
+export function halfOf({ rows, instances }: Pick<MemberTableAnswer, 'rows' | 'instances'>): RingHalf {
   return {
     members: rows
       .filter(({ State }) => State === NODE_STATE.alive || State === NODE_STATE.suspect)

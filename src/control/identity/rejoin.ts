@@ -11,7 +11,7 @@ import { type Tuple, tupleKey, tupleOf } from '../../core/gossip/gossip.ts';
 import type { PushPullNode } from '../../core/protocol/messages.ts';
 import type { PushPullAnswer } from '../probe/push-pull.ts';
 import { accusations, isAlive, senderRowOf } from './join-retries.ts';
-import { halfOf, type JoinFacts, type RingHalf, type Table, vetoOf } from './join-veto.ts';
+import { halfOf, type JoinFacts, type MemberTableAnswer, type RingHalf, vetoOf } from './join-veto.ts';
 import { refusalOfRejoin } from './rejoin-decision.ts';
 
 /**
@@ -112,7 +112,7 @@ export async function rejoin(options: RejoinOptions): Promise<readonly Rejoined[
  * push/pull requests list no members, so they change nothing for the members that receive them.
  */
 async function readHalves({ clock, toPeer }: RejoinOptions, addresses: readonly string[], endMs: number) {
-  const halves = new Map<string, Table>();
+  const halves = new Map<string, MemberTableAnswer>();
   const unanswered = new Map<string, Result>();
   const read = new Set<string>();
   await inLanes(addresses, READ_AT_ONCE, async (address) => {
@@ -134,8 +134,8 @@ async function readHalves({ clock, toPeer }: RejoinOptions, addresses: readonly 
  */
 async function verifyMembers(
   options: RejoinOptions,
-  here: Table,
-  halves: readonly Table[],
+  here: MemberTableAnswer,
+  halves: readonly MemberTableAnswer[],
 ): Promise<ReadonlySet<string>> {
   const { clock, port } = options;
   const sinceMs = clock.now();
@@ -222,7 +222,7 @@ function isExpected(options: RejoinOptions, { address, port }: Tuple): boolean {
 }
 
 /** Returns the alive members of `other` that are missing from `table`. */
-function missingFrom(table: Table, other: Table): Rows {
+function missingFrom(table: MemberTableAnswer, other: MemberTableAnswer): Rows {
   const had = new Set(halfOf(table).members.map(tupleKey));
   return other.rows.filter((row) => isAlive(row) && !had.has(tupleKey(tupleOf(row.Name, row))));
 }

@@ -11,7 +11,7 @@ import {
 import type { RingMemory } from '../adoption/state-file.ts';
 
 /** How often to check whether members have joined or left. If they have, the file is written immediately. */
-export const CHECK_INTERVAL_MS = 10_000;
+export const MEMBERS_CHECK_INTERVAL_MS = 10_000;
 
 /**
  * The fence rewrites the state file even if nothing has changed, to keep the stored timestamps recent. The interval
@@ -115,7 +115,7 @@ export function createRememberedMembers(options: RememberedMembersOptions): Reme
     },
     start() {
       // All fences of a process check at the same moment, so that they share one write of the file.
-      cancel = every(clock, CHECK_INTERVAL_MS, saveIfChanged);
+      cancel = every(clock, MEMBERS_CHECK_INTERVAL_MS, saveIfChanged);
     },
     stop() {
       cancel();

@@ -64,7 +64,7 @@ export function createPinger(options: PingerOptions): Pinger {
   const transportNow = (): MemberTransport | undefined => {
     if (streams.transport !== 'auto') return streams.transport;
     if (spoken?.transport === undefined || clock.now() - spoken.atMs > TRANSPORT_CACHE_MS)
-      spoken = { transport: detectTransport(options.counterBuffers()), atMs: clock.now() };
+      spoken = { transport: mostUsedTransport(options.counterBuffers()), atMs: clock.now() };
     return spoken.transport ?? options.transportBefore;
   };
   return {
@@ -150,7 +150,7 @@ export function sealOf(
 }
 
 /** Returns the transport of most frames that the app sent or received. Undefined while there are none. */
-export function detectTransport(counterBuffers: readonly ArrayBufferLike[]): RingMemory['transport'] {
+export function mostUsedTransport(counterBuffers: readonly ArrayBufferLike[]): RingMemory['transport'] {
   const seen = { native: 0, dskit: 0 };
   for (const { direction, transport, verdict, value } of readFrames(counterBuffers)) {
     const isOurs = verdict === 'pass' || direction === 'outbound';

@@ -87,7 +87,7 @@ const PAUSE_FACTOR = 4;
  * answered, so a pause can delay the message with which the member refutes a suspicion. That message must arrive within
  * memberlist's suspicion timeout, which is four seconds or more.
  */
-export const PAUSE_MAX_MS = 1_000;
+export const REPEAT_DELAY_MAX_MS = 1_000;
 
 /**
  * Deduplicates concurrent requests, and pauses before it repeats a request that last got a slow response. Slow
@@ -117,7 +117,7 @@ export function createPacedShare(clock: Clock): Share {
       // time.
       if (isReply?.(answer) ?? true) keep(fastest, key, fastestMs);
       const delayMs = tookMs - fastestMs;
-      if (delayMs > SLOW_ANSWER_MS) pause(key, Math.min(PAUSE_FACTOR * delayMs, PAUSE_MAX_MS));
+      if (delayMs > SLOW_ANSWER_MS) pause(key, Math.min(PAUSE_FACTOR * delayMs, REPEAT_DELAY_MAX_MS));
       return answer;
     }) as ReturnType<typeof ask>;
 }

@@ -16,7 +16,7 @@ import type { GossipView } from '../../core/gossip/view.ts';
 import type { CounterReading } from '../../core/policy/counters.ts';
 import { STAGE_INDEX } from '../../core/policy/stage.ts';
 import { escapeBytes, escapeText } from '../../core/protocol/codec/text.ts';
-import { type Marks, marksOf, mergeMarks } from '../adoption/readiness/marks.ts';
+import { type DscpArrivals, marksOf, mergeMarks } from '../adoption/readiness/marks.ts';
 import { MemberAddresses, type MemberBehindNat } from '../fence/member-addresses.ts';
 import { type FenceState, foreignAddresses, peerRecords } from '../fence/state.ts';
 import type { Onsets } from '../health/onsets.ts';
@@ -113,7 +113,7 @@ interface MergedFences {
   readonly foreignNames: ReadonlyMap<string, string | null>;
   /** The zones of dskit's instances, by address. */
   readonly zones: ReadonlyMap<string | undefined, string>;
-  readonly marks: Marks | undefined;
+  readonly marks: DscpArrivals | undefined;
 }
 
 /**
@@ -137,7 +137,7 @@ export async function mergeFences(ring: { readonly fences: readonly FenceState[]
   let orphans: readonly Orphan[] = [];
   let partitions = NO_PARTITION_FACTS;
   let split: Split | undefined;
-  let marks: Marks | undefined;
+  let marks: DscpArrivals | undefined;
   let nowMs = 0;
   for (const fence of states) {
     // The fence's pod, and its network namespace, may have been deleted since the last yield.

@@ -70,10 +70,10 @@ export interface LocalPodState {
   /** The errors in the pod's settings, in the same form as `why`. */
   readonly faults: readonly string[];
   /** Set if nothing listens on the gossip port of one of the pod's rings, but the pod listens on other ports. */
-  readonly otherPorts?: OtherPorts;
+  readonly otherPorts?: OpenPodPorts;
 }
 
-export interface OtherPorts {
+export interface OpenPodPorts {
   /** The ring whose gossip port is closed. */
   readonly ring: string;
   /** The TCP ports on which the pod listens without declaring them. */

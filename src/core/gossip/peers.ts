@@ -24,7 +24,7 @@ export interface PeerTableOptions {
 }
 
 /** The label that a peer sent. */
-export type Evidence = 'own' | 'none' | 'foreign';
+export type SentLabel = 'own' | 'none' | 'foreign';
 
 /** A decoded record. A time of 0 means never. */
 export interface PeerRecord {
@@ -69,7 +69,7 @@ export interface PeerTable {
   /** Returns when the address last sent our label, or 0 if never. */
   ownLabelMs(address: Uint8Array): number;
   /** Records the label of a frame that cannot be spoofed. */
-  learn(address: Uint8Array, evidence: Evidence, nowMs: number): void;
+  learn(address: Uint8Array, evidence: SentLabel, nowMs: number): void;
   /**
    * Restores the time at which the address last sent our label, as saved before the fence restarted. If the table
    * already has a later time, the later time stays.
@@ -260,7 +260,7 @@ export class PeerHandle {
     return 0;
   }
 
-  learn(evidence: Evidence, nowMs: number): void {
+  learn(evidence: SentLabel, nowMs: number): void {
     const records = this.#records;
     if (evidence === 'own' && this.#isFreshlyOwn(nowMs)) return;
     const slot = records.open(this.#evidence, nowMs, evidence === 'own' ? 'proven' : 'unknown');

@@ -42,7 +42,7 @@ export function labelStateOf(state: FrameState): LabelState {
   return isMalformed(state) ? 'malformed' : state;
 }
 
-export interface Facts {
+export interface FrameFacts {
   readonly direction: Direction;
   readonly state: FrameState;
   /**
@@ -143,14 +143,17 @@ export interface Snapshot {
   readonly app?: { readonly label: Uint8Array; readonly header: Uint8Array };
 }
 
-export function decide(facts: Facts, view: PeerView, snapshot: Snapshot): Decision {
+export function decide(facts: FrameFacts, view: PeerView, snapshot: Snapshot): Decision {
   return snapshot.table[tableIndex(facts, view)] as Decision;
 }
 
 const EXPLOITS = [undefined, ...SHIELD_REASONS] as const;
 const EXPLOIT_INDEX = new Map<ShieldReason | undefined, number>(EXPLOITS.map((exploit, i) => [exploit, i]));
 
-function tableIndex({ direction, state, exploit }: Facts, { admitted, proven, foreign, newOwner }: PeerView): number {
+function tableIndex(
+  { direction, state, exploit }: FrameFacts,
+  { admitted, proven, foreign, newOwner }: PeerView,
+): number {
   const bits =
     (admitted ? VIEW.admitted : 0) |
     (proven ? VIEW.proven : 0) |
@@ -191,7 +194,7 @@ function tableOf(settings: PolicySettings): readonly Decision[] {
   for (const direction of DIRECTIONS) {
     for (const state of FRAME_STATES) {
       for (const view of PEER_VIEWS) {
-        const decided = (exploit: Facts['exploit']) =>
+        const decided = (exploit: FrameFacts['exploit']) =>
           shareDecision(decideStages({ direction, state, exploit }, view, settings), shared);
         const harmless = decided(undefined);
         const decisions = byExploit.get(harmless) ?? EXPLOITS.map(decided);
@@ -219,7 +222,7 @@ function shareDecision(decision: Decision, shared: Map<string, Decision>): Decis
   return decision;
 }
 
-function decideStages(facts: Facts, view: PeerView, settings: PolicySettings): Decision {
+function decideStages(facts: FrameFacts, view: PeerView, settings: PolicySettings): Decision {
   const now = verdictAt(settings.stage, facts, view, settings);
   const wouldReject: { stage: Stage; reason: RejectReason }[] = [];
   const wouldStrand: Stage[] = [];
@@ -246,7 +249,7 @@ type StageVerdict =
  * Returns what one stage does with a frame. Checks the cluster label and the peer first, and then whether the frame
  * contains an exploit.
  */
-export function verdictAt(stage: Stage, facts: Facts, view: PeerView, settings: PolicySettings): StageVerdict {
+export function verdictAt(stage: Stage, facts: FrameFacts, view: PeerView, settings: PolicySettings): StageVerdict {
   if (stage === 'observe') return { verdict: 'pass', rewrite: 'keep' };
   const byLabel = labelVerdict(stage, facts, view, settings);
   if (byLabel.verdict === 'reject' || facts.exploit === undefined || !settings.shield) return byLabel;
@@ -255,7 +258,7 @@ export function verdictAt(stage: Stage, facts: Facts, view: PeerView, settings: 
 
 function labelVerdict(
   stage: Exclude<Stage, 'observe'>,
-  { direction, state }: Facts,
+  { direction, state }: FrameFacts,
   known: PeerView,
   settings: PolicySettings,
 ): StageVerdict {
@@ -301,7 +304,7 @@ function rewriteTo(target: LabelMode, state: LabelMode, mayDiffer: boolean): Rew
   return target === 'own' ? 'add' : 'strip';
 }
 
-function mayCutOff(stage: Stage, { direction, state }: Facts, view: PeerView, { wire }: PolicySettings): boolean {
+function mayCutOff(stage: Stage, { direction, state }: FrameFacts, view: PeerView, { wire }: PolicySettings): boolean {
   if (stage === 'observe' || direction === 'inbound' || (state !== 'own' && state !== 'none')) return false;
   return wireLabelMode(stage, wire) === 'own' && !view.proven;
 }

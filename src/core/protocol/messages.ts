@@ -4,7 +4,7 @@
  */
 
 import { decompressMessage } from './codec/compression.ts';
-import { decodeStruct, encodeStruct, type Fields, type Schema } from './codec/msgpack.ts';
+import { type DecodedStruct, decodeStruct, encodeStruct, type Schema } from './codec/msgpack.ts';
 import { DECOMPRESSED_MAX_BYTES, PUSH_PULL_NODES_MAX, USER_STATE_MAX_BYTES } from './limits.ts';
 import { MESSAGE_TYPE } from './message-type.ts';
 import { failed, type Parsed } from './reason.ts';
@@ -38,7 +38,7 @@ type BodyType = keyof Schemas;
 
 /** A message and its fields, under memberlist's names. Byte fields are views of the input's memory. */
 export type Message =
-  | { [T in BodyType]: { readonly type: T } & Readonly<Fields<Schemas[T]>> }[BodyType]
+  | { [T in BodyType]: { readonly type: T } & Readonly<DecodedStruct<Schemas[T]>> }[BodyType]
   | { readonly type: 'user'; readonly data: Uint8Array };
 
 export type MessageOf<T extends Message['type']> = Extract<Message, { type: T }>;
@@ -75,7 +75,10 @@ export function decodeMessage(bytes: Uint8Array): Parsed<Message> {
 export function encodeMessage(message: Message): Uint8Array {
   const head = Uint8Array.of(MESSAGE_TYPE[message.type]);
   if (message.type === 'user') return Buffer.concat([head, message.data]);
-  return Buffer.concat([head, encodeStruct<Schema>({ ...message } as Fields<Schema>, MESSAGE_SCHEMAS[message.type])]);
+  return Buffer.concat([
+    head,
+    encodeStruct<Schema>({ ...message } as DecodedStruct<Schema>, MESSAGE_SCHEMAS[message.type]),
+  ]);
 }
 
 /** memberlist net.go `pushPullHeader`. */
@@ -103,7 +106,7 @@ export const USER_HEADER = { fields: { UserMsgLen: 'int' } } as const satisfies 
 export const NODE_STATE = { alive: 0, suspect: 1, dead: 2, left: 3 } as const;
 
 /** One member in a push/pull. Byte fields are views of the input's memory. `State` may be any integer. */
-export type PushPullNode = Readonly<Fields<typeof PUSH_PULL_NODE>>;
+export type PushPullNode = Readonly<DecodedStruct<typeof PUSH_PULL_NODE>>;
 
 /** The state that two members exchange over a stream. */
 export interface PushPull {

@@ -208,10 +208,10 @@ async function ask<T>(
 /** The time of a query's last retry, measured from the first attempt. The earlier retries are in LookupTimes. */
 export const LAST_RETRY_MS = 3_000;
 /** The timeout of a query, including its retries. */
-export const ANSWER_WAIT_MS = 5_000;
+export const DNS_QUERY_TIMEOUT_MS = 5_000;
 /**
- * The c-ares timeout is deliberately long, so that our own timeout (ANSWER_WAIT_MS) expires first. The second try is
- * used only if a server fails immediately.
+ * The c-ares timeout is deliberately long, so that our own timeout (DNS_QUERY_TIMEOUT_MS) expires first. The second try
+ * is used only if a server fails immediately.
  */
 const ARES = { timeout: 60_000, tries: 2 } as const;
 
@@ -264,7 +264,7 @@ function createQuestions(
           for (const cancel of cancels) cancel();
         };
         const cancels = [
-          clock.after(ANSWER_WAIT_MS, () => reject(failure('ETIMEOUT'))),
+          clock.after(DNS_QUERY_TIMEOUT_MS, () => reject(failure('ETIMEOUT'))),
           ...retriesMs.map((ms, i) => clock.after(ms, () => void put(i + 1))),
         ];
         void put(0);

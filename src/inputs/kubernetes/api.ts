@@ -26,7 +26,7 @@ export const WATCH_GRACE_MS = 10_000;
  * The limit on buffered response bytes. Lists and watches are parsed one object at a time, and the server stores no
  * object larger than 1.5 MB.
  */
-export const ANSWER_MAX_BYTES = 32 * 1024 * 1024;
+export const BUFFERED_MAX_BYTES = 32 * 1024 * 1024;
 
 /** The idle time before TCP keep-alive probes start. */
 const KEEP_ALIVE_MS = 15_000;
@@ -151,7 +151,7 @@ export function createApi(settings: ApiSettings, clock: Clock): WritableApi & Pa
         limit.set(ANSWER_MAX_MS, `${url} did not send a complete response within ${ANSWER_MAX_MS / 1_000} s`);
         const reader = createListReader(take);
         for await (const chunk of await open(url, query, limit.signal)) {
-          if (reader.push(chunk) > ANSWER_MAX_BYTES) throw tooLong(url, ANSWER_MAX_BYTES);
+          if (reader.push(chunk) > BUFFERED_MAX_BYTES) throw tooLong(url, BUFFERED_MAX_BYTES);
         }
         return reader.end();
       } catch (error) {
@@ -277,7 +277,7 @@ async function readText(file: string | undefined): Promise<string | undefined> {
   }
 }
 
-async function readBody(url: string, response: AsyncIterable<Buffer>, maxBytes = ANSWER_MAX_BYTES): Promise<string> {
+async function readBody(url: string, response: AsyncIterable<Buffer>, maxBytes = BUFFERED_MAX_BYTES): Promise<string> {
   const chunks: Buffer[] = [];
   let size = 0;
   for await (const chunk of response) {
@@ -309,7 +309,7 @@ async function* readEvents(
       }
       line.push(chunk.subarray(from));
       size += chunk.length - from;
-      if (size > ANSWER_MAX_BYTES) throw tooLong(url, ANSWER_MAX_BYTES);
+      if (size > BUFFERED_MAX_BYTES) throw tooLong(url, BUFFERED_MAX_BYTES);
     }
   } finally {
     onEnd();

@@ -1,7 +1,7 @@
 /**
  * Leader election through a Kubernetes Lease. The holder renews the Lease. Another process takes the Lease over once it
- * has seen no change to the Lease for LEASE_MS. Processes never compare their clocks. Two processes may still both act
- * as the leader for a moment, so each write by the leader must specify the resource version that it replaces.
+ * has seen no change to the Lease for LEADER_LEASE_MS. Processes never compare their clocks. Two processes may still
+ * both act as the leader for a moment, so each write by the leader must specify the resource version that it replaces.
  *
  * The Helm chart includes the Lease, but Argo CD never applies Leases. If the Lease stays missing, one of the processes
  * creates it.
@@ -12,11 +12,11 @@ import { ApiError } from './api-error.ts';
 import { fieldsOf, listOf, textOf, textsOf } from './pod.ts';
 import { createWatch, type Watch } from './watch.ts';
 
-export const LEASE_MS = 15_000;
+export const LEADER_LEASE_MS = 15_000;
 export const RENEW_MS = 5_000;
 /**
- * The holder steps down if it has not been able to renew the Lease for this long. This is shorter than LEASE_MS, so the
- * holder steps down before another process can take over.
+ * The holder steps down if it has not been able to renew the Lease for this long. This is shorter than LEADER_LEASE_MS,
+ * so the holder steps down before another process can take over.
  */
 const RENEWED_WITHIN_MS = 10_000;
 /**
@@ -99,7 +99,7 @@ export class Election {
     const lease = this.#lease;
     const failure = this.#refusal ?? this.#watch.problem();
     if (lease === undefined) return { why: failure ?? `there is no Lease ${namespace}/${name} yet` };
-    if (clock.now() - this.#changedMs > 2 * LEASE_MS) return { why: failure ?? 'no gateway holds the Lease' };
+    if (clock.now() - this.#changedMs > 2 * LEADER_LEASE_MS) return { why: failure ?? 'no gateway holds the Lease' };
     return lease.problem === undefined
       ? { holder: lease.holder }
       : { why: `${lease.holder} reports: ${lease.problem}` };
@@ -132,9 +132,10 @@ export class Election {
     const lease = this.#lease;
     const nowMs = clock.now();
     if (!this.#watch.synced() || this.#writing !== undefined || nowMs < this.#notBeforeMs || !mayLead()) return;
-    // If the Lease is missing, wait LEASE_MS before creating it, as for an unresponsive holder. Helm creates the Lease
-    // after the pods, and Helm may fail if the Lease already exists.
-    const isFree = this.#watch.problem() === undefined && (lease?.holder === '' || nowMs - this.#changedMs > LEASE_MS);
+    // If the Lease is missing, wait LEADER_LEASE_MS before creating it, as for an unresponsive holder. Helm creates the
+    // Lease after the pods, and Helm may fail if the Lease already exists.
+    const isFree =
+      this.#watch.problem() === undefined && (lease?.holder === '' || nowMs - this.#changedMs > LEADER_LEASE_MS);
     if (!(lease?.holder === identity ? nowMs - this.#renewedMs >= RENEW_MS : isFree)) return;
     this.#writing = this.#write(identity, timeoutSignal(clock, RENEW_MS)).finally(() => {
       this.#writing = undefined;
@@ -149,7 +150,7 @@ export class Election {
     const renewTime = new Date(clock.wallNow()).toISOString().replace('Z', '000Z');
     const patch = {
       metadata: { resourceVersion: this.#lease?.version, annotations },
-      spec: { holderIdentity, renewTime, leaseDurationSeconds: LEASE_MS / 1_000 },
+      spec: { holderIdentity, renewTime, leaseDurationSeconds: LEADER_LEASE_MS / 1_000 },
     };
     try {
       const written =

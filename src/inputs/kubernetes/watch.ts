@@ -21,7 +21,7 @@ export const OBJECTS_MAX = 50_000;
 const TOO_MANY_PAUSE_MS = 600_000;
 
 /** The maximum backoff after failures. */
-export const PAUSE_MAX_MS = 30_000;
+export const BACKOFF_MAX_MS = 30_000;
 
 /** The maximum backoff after the first failure. It doubles with each further failure. */
 const PAUSE_FIRST_MS = 1_000;
@@ -145,7 +145,7 @@ function createSingleWatch<T extends { readonly uid: string }>(
   let problem: string | undefined;
   /** The HTTP status of the last failure, until a watch works again. */
   let failedWith: number | undefined;
-  const backoff = new Backoff(PAUSE_FIRST_MS, PAUSE_MAX_MS);
+  const backoff = new Backoff(PAUSE_FIRST_MS, BACKOFF_MAX_MS);
   let isRunning = false;
   /** Cancels the current round, or the backoff before the next one. */
   let cancel = () => {};

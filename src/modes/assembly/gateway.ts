@@ -22,7 +22,7 @@ import { type ClusterWatch, createClusterWatch, createProblemLogger } from '../g
 import { createGateway } from '../gateway/gateway.ts';
 import { type GuardEnv, guardPod, removeGatewayRules } from '../gateway/guard.ts';
 import { createNodeAddresses } from '../gateway/node/node-addresses.ts';
-import type { Installation } from '../gateway/other-gateways.ts';
+import type { GatewayInstallation } from '../gateway/other-gateways.ts';
 import { isPlacedHere } from '../gateway/placement.ts';
 import { createPodIndex, type PodIndex } from '../gateway/pod-index.ts';
 import { queryPredecessors } from '../gateway/predecessors.ts';
@@ -314,6 +314,6 @@ function installationOf({
   RELEASE_NAME: release,
   POD_NAMESPACE: namespace,
   POD_NAME: pod,
-}: NodeJS.ProcessEnv): Installation | undefined {
+}: NodeJS.ProcessEnv): GatewayInstallation | undefined {
   return release && namespace && pod ? { release, namespace, pod } : undefined;
 }

@@ -6,7 +6,7 @@
 import type { FenceState } from '../../control/fence/state.ts';
 import { START_WITHIN_MS } from '../../control/fence/unused-port.ts';
 import { otherProtocolOf } from '../../control/ring/health-problems.ts';
-import type { OtherPorts } from '../../control/telemetry/gateway-state.ts';
+import type { OpenPodPorts } from '../../control/telemetry/gateway-state.ts';
 import { HTTP2_TEXT } from '../../core/protocol/not-gossip.ts';
 import type { FenceConfig, TransparentMode } from '../../inputs/config/resolve.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
@@ -21,7 +21,7 @@ import type { PodFacts, PodPlan } from './plan.ts';
  */
 const NEW_POD_PERIOD_MS = 120_000;
 /** The interval between checks once the pod is no longer new. Each check takes about 4 ms of kernel time. */
-export const CHECK_INTERVAL_MS = 5_000;
+export const PORT_CHECK_INTERVAL_MS = 5_000;
 /** The minimum interval between checks of a new pod. */
 const NEW_POD_CHECK_INTERVAL_MS = 500;
 
@@ -100,7 +100,7 @@ export class AppPorts {
   }
 
   /** Returns the ports that the pod listens on instead of its gossip port, if there are any. */
-  otherPorts(plan: PodPlan): OtherPorts | undefined {
+  otherPorts(plan: PodPlan): OpenPodPorts | undefined {
     const ring = this.#closedRing(plan);
     const { rings = [] } = plan;
     const actual = this.#search.found();
@@ -116,7 +116,7 @@ export class AppPorts {
     const hasStarted = nowMs - (this.#runningSinceMs ?? nowMs) >= START_WITHIN_MS;
     if (this.file === undefined || nowMs < this.#nextCheckMs || !(hasStarted || origin?.siblingOf)) return false;
     this.#nextCheckMs =
-      nowMs + (nowMs - this.#discoveredMs < NEW_POD_PERIOD_MS ? NEW_POD_CHECK_INTERVAL_MS : CHECK_INTERVAL_MS);
+      nowMs + (nowMs - this.#discoveredMs < NEW_POD_PERIOD_MS ? NEW_POD_CHECK_INTERVAL_MS : PORT_CHECK_INTERVAL_MS);
     let hasChanged = false;
     for (const { port } of plan.rings ?? []) {
       const before = this.#isOpen.get(port);

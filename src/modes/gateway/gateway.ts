@@ -26,8 +26,8 @@ import {
   type LocalPod,
   PodReconciler,
   type PodReconcilerOptions,
+  RECONCILE_INTERVAL_MS,
   type SharedNodeState,
-  TICK_MS,
 } from './pod-reconciler.ts';
 import { readRingLabels, withoutLabels } from './ring-labels.ts';
 import { RingLimits } from './ring-limits.ts';
@@ -221,7 +221,7 @@ export function createGateway(options: GatewayOptions): Gateway {
   };
 
   const tick = () => {
-    cancel = clock.after(TICK_MS, tick);
+    cancel = clock.after(RECONCILE_INTERVAL_MS, tick);
     if (!isDeepStrictEqual(advancedRings(all()), advanced)) refresh();
     if (!options.isClusterCurrent()) void findMovedPods();
     else if (!movedPods.isEmpty) movedPods.dropOutdated(listedPods());

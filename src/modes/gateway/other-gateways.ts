@@ -26,7 +26,7 @@ export const REVISION_LABEL = 'ringfence.dev/known-apps';
 export const GATEWAY_PODS = `${APP_NAME_LABEL}=ringfence,pod-template-generation`;
 
 /** Identifies a gateway that the Helm chart installed. */
-export interface Installation {
+export interface GatewayInstallation {
   readonly namespace: string;
   /** The name of the Helm release, which is also the name of the Lease. */
   readonly release: string;
@@ -37,7 +37,7 @@ export interface Installation {
 /** Lists the gateway pods of one installation on one node. Rejects with an ApiError. */
 export function listGatewaysOn(
   api: WatchOptions['api'],
-  { namespace, release }: Pick<Installation, 'namespace' | 'release'>,
+  { namespace, release }: Pick<GatewayInstallation, 'namespace' | 'release'>,
   node: string,
   signal: AbortSignal,
 ): Promise<readonly Pod[]> {

@@ -9,7 +9,7 @@ import { oneLine } from '../../base/process/exit.ts';
 import type { FenceStart } from '../../control/adoption/first-stage.ts';
 import type { Fence } from '../../control/fence/fence.ts';
 import type { Rings } from '../../control/ring/rings.ts';
-import type { OtherPorts } from '../../control/telemetry/gateway-state.ts';
+import type { OpenPodPorts } from '../../control/telemetry/gateway-state.ts';
 import type { Log } from '../../control/telemetry/log/log.ts';
 import { TRY_AGAIN_MS } from '../../inputs/config/reload.ts';
 import type { FenceConfig } from '../../inputs/config/resolve.ts';
@@ -33,7 +33,7 @@ import type { ListedPorts } from './ring-ports.ts';
 import { familyOf, gossipFamilies } from './rules-watch.ts';
 
 /** How often each pod is reconciled: its nftables rules are checked, and failed attempts to fence it are retried. */
-export const TICK_MS = 1_000;
+export const RECONCILE_INTERVAL_MS = 1_000;
 /** The maximum backoff between two attempts to fence a pod. */
 const RETRY_MAX_MS = 30_000;
 /**
@@ -119,7 +119,7 @@ export interface LocalPod {
   /** Set if the pod has no fence because nothing listens on its gossip ports. */
   readonly hasNoListener?: true;
   /** Set if the pod has a fence, but listens on other ports instead of that fence's port. */
-  readonly otherPorts?: OtherPorts;
+  readonly otherPorts?: OpenPodPorts;
   /** Set if the pod has no fence because another program intercepts its gossip port. No gateway could fence it. */
   readonly isPortTaken?: true;
   /**
@@ -196,7 +196,7 @@ export class PodReconciler {
    * gossip reaches the fences during the test.
    */
   #families: readonly Family[] = [];
-  readonly #backoff = new Backoff(2 * TICK_MS, RETRY_MAX_MS);
+  readonly #backoff = new Backoff(2 * RECONCILE_INTERVAL_MS, RETRY_MAX_MS);
   #notBeforeMs = 0;
 
   /** `onGone` is called once the pod's plan has been cleared and its fences are closed. */

@@ -16,7 +16,7 @@ import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { readBody } from '../../report/admin/server.ts';
 import type { NetworkNamespaces } from './node/network-namespaces.ts';
 import type { NodeAddresses } from './node/node-addresses.ts';
-import { type Installation, listGatewaysOn } from './other-gateways.ts';
+import { type GatewayInstallation, listGatewaysOn } from './other-gateways.ts';
 
 /** The timeout of the query. It must be shorter than the timeout of the chart's readiness probe. */
 const QUERY_TIMEOUT_MS = 2_500;
@@ -32,7 +32,7 @@ const responseSchema = z.object({
   readonly gateway?: Pick<GatewayStatus, 'apiServer'> | undefined;
 }>;
 
-export interface Predecessor {
+export interface PreviousGateway {
   /** The gateway's name, phrased as the subject of a sentence. */
   readonly name: string;
   /** The pods that the gateway fences, as `namespace/name`, or the reason why they are unknown. */
@@ -47,7 +47,7 @@ export interface PredecessorOptions {
   readonly api: KubernetesApi;
   readonly clock: Clock;
   /** Undefined if the Helm chart did not install this gateway. */
-  readonly installation: Installation | undefined;
+  readonly installation: GatewayInstallation | undefined;
   readonly node: string;
   readonly adminPort: number;
   readonly addresses: Pick<NodeAddresses, 'readPods'>;
@@ -57,7 +57,7 @@ export interface PredecessorOptions {
 }
 
 /** Queries each of the node's other gateways. Never rejects. */
-export async function queryPredecessors(options: PredecessorOptions): Promise<readonly Predecessor[]> {
+export async function queryPredecessors(options: PredecessorOptions): Promise<readonly PreviousGateway[]> {
   const { api, clock, installation, node, isClusterCurrent } = options;
   if (installation === undefined) return [];
   const signal = timeoutSignal(clock, QUERY_TIMEOUT_MS);
@@ -77,7 +77,7 @@ export async function queryPredecessors(options: PredecessorOptions): Promise<re
  * characters. The pods count as ready, because a rolling update deletes an old pod that is not.
  */
 async function findGatewaysOnNode(
-  own: Installation,
+  own: GatewayInstallation,
   { addresses, namespaces }: PredecessorOptions,
 ): Promise<readonly GatewayPod[]> {
   const results = await addresses.readPods();
@@ -93,7 +93,7 @@ async function queryGateway(
   pod: GatewayPod,
   { adminPort: port, isClusterCurrent }: PredecessorOptions,
   signal: AbortSignal,
-): Promise<readonly Predecessor[]> {
+): Promise<readonly PreviousGateway[]> {
   const [host] = pod.addresses;
   if (host === undefined) return [];
   const name = `the gateway ${pod.name}`;

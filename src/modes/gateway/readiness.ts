@@ -21,7 +21,7 @@ import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
 import { resolveFence } from '../../inputs/config/resolve.ts';
 import { findUnusableFiles } from '../../inputs/config/secrets/unusable-files.ts';
 import type { LocalPod } from './pod-reconciler.ts';
-import type { Predecessor } from './predecessors.ts';
+import type { PreviousGateway } from './predecessors.ts';
 import { qualifiedName } from './survey.ts';
 
 /**
@@ -42,7 +42,7 @@ export interface ReadinessOptions {
   isClusterCurrent(): boolean;
   pods(): readonly LocalPod[];
   /** Queries the node's other gateways. Never rejects. */
-  predecessors(): Promise<readonly Predecessor[]>;
+  predecessors(): Promise<readonly PreviousGateway[]>;
 }
 
 /**
@@ -116,7 +116,7 @@ async function findTakeoverBlockers({
 }
 
 /** A gateway without the API server cannot fence new pods, so it must not replace one that can. */
-function whyKeptForApiServer({ name, hasApiServer }: Predecessor, { problem }: ApiServerState): readonly string[] {
+function whyKeptForApiServer({ name, hasApiServer }: PreviousGateway, { problem }: ApiServerState): readonly string[] {
   if (hasApiServer === false) return [];
   const other = hasApiServer ? `${name} can` : `${name} does not say whether it can`;
   return [`this gateway cannot reach the API server, and ${other}${problem === undefined ? '' : `: ${problem}`}`];

@@ -16,7 +16,7 @@ import type { Membership } from './membership.ts';
  */
 const RING_PORT_MIN = 1_024;
 
-export interface RingPod {
+export interface PodWithPorts {
   readonly pod: Pick<Pod, 'namespace' | 'running'>;
   readonly rings: readonly Pick<Membership, 'cluster' | 'port'>[] | undefined;
 }
@@ -35,8 +35,8 @@ export interface ListedPorts {
 /** `podsByRing` holds the pods of all nodes. Its arrays are cached by identity. */
 export function listPorts(
   pod: Pod,
-  rings: RingPod['rings'],
-  podsByRing: ReadonlyMap<string, readonly RingPod[]>,
+  rings: PodWithPorts['rings'],
+  podsByRing: ReadonlyMap<string, readonly PodWithPorts[]>,
 ): ListedPorts {
   const byRing = new Map<string, readonly number[]>();
   for (const { cluster } of rings ?? [])
@@ -51,7 +51,7 @@ export function listPorts(
  * A pod counts before it runs, so that its port is intercepted by the time it joins. However, a pod in any namespace
  * can claim to be in the ring. So another namespace counts only while one of the ring's pods runs there.
  */
-function portsOfRing(ring: string, pods: readonly RingPod[], ownNamespace: string): readonly number[] {
+function portsOfRing(ring: string, pods: readonly PodWithPorts[], ownNamespace: string): readonly number[] {
   const ports = new Set<number>();
   for (const [namespace, { hasRunningPod, memberships }] of byNamespace(pods)) {
     if (namespace !== ownNamespace && !hasRunningPod) continue;
@@ -66,7 +66,7 @@ interface NamespaceSummary {
   readonly memberships: Map<string, Pick<Membership, 'cluster' | 'port'>>;
 }
 
-const byNamespace = memoize((pods: readonly RingPod[]): ReadonlyMap<string, NamespaceSummary> => {
+const byNamespace = memoize((pods: readonly PodWithPorts[]): ReadonlyMap<string, NamespaceSummary> => {
   const summaries = new Map<string, NamespaceSummary>();
   for (const { pod, rings = [] } of pods) {
     const summary = summaries.get(pod.namespace) ?? { hasRunningPod: false, memberships: new Map() };

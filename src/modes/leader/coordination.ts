@@ -21,7 +21,7 @@ import { found } from '../../report/findings/finding.ts';
 import { type AppRecord, BY_SELECTOR, NAMINGS } from '../gateway/app-namings.ts';
 import type { GossipRingView } from '../gateway/cluster-watch.ts';
 import type { PlannedMember } from '../gateway/gateway.ts';
-import type { Installation } from '../gateway/other-gateways.ts';
+import type { GatewayInstallation } from '../gateway/other-gateways.ts';
 import { pendingGateways } from '../gateway/pending-gateways.ts';
 import { readRingLabels, ringLabelsOf } from '../gateway/ring-labels.ts';
 import { UNRESPONSIVE_AFTER_MS } from './collect-reports.ts';
@@ -52,7 +52,7 @@ export interface CoordinationOptions extends Omit<FollowerOptions, 'statusOf' | 
   settings(): GatewayFile;
   /** The result of the gateway's last attempt to reload its configuration file. */
   lastReload(): LastReload;
-  readonly installation: Installation;
+  readonly installation: GatewayInstallation;
   readonly token: WriteToken;
   /** All selected pods. Undefined while the gateway's list may be out of date. */
   members(): readonly PlannedMember[] | undefined;

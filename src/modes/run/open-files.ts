@@ -4,7 +4,7 @@
  */
 import { readFileSync } from 'node:fs';
 import type { FenceConfig } from '../../inputs/config/resolve.ts';
-import { CONNECTIONS_MAX } from '../../report/admin/server.ts';
+import { ADMIN_CONNECTIONS_MAX } from '../../report/admin/server.ts';
 
 /** Returns a one-line warning. Undefined if the limit is high enough or unknown. */
 export function openFilesWarning(fences: readonly Pick<FenceConfig, 'mode' | 'streams'>[]): string | undefined {
@@ -34,7 +34,7 @@ export function openFilesNeeded(fences: readonly Pick<FenceConfig, 'mode' | 'str
     // limits.streams applies to each direction separately, and a fence in listen mode has only inbound streams.
     if (mode.kind === 'listen') return sum + limits.streams * PER_STREAM + limits.sessions;
     return sum + 2 * limits.streams * PER_STREAM;
-  }, BASE_DESCRIPTORS + CONNECTIONS_MAX);
+  }, BASE_DESCRIPTORS + ADMIN_CONNECTIONS_MAX);
 }
 
 /** Parses the limit on open files from the contents of /proc/self/limits. Undefined if it is missing or unlimited. */

@@ -5,7 +5,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Path } from '../../inputs/config/problem.ts';
 
-export type Fields = Readonly<Record<string, unknown>>;
+export type ManifestFields = Readonly<Record<string, unknown>>;
 
 /**
  * One change. `path` points to the value that is replaced, or to the collection that gains or loses entries. If a
@@ -13,7 +13,7 @@ export type Fields = Readonly<Record<string, unknown>>;
  */
 export type Change = { readonly path: Path } & (
   | { readonly kind: 'replace'; readonly value: unknown }
-  | { readonly kind: 'extend'; readonly value: Fields }
+  | { readonly kind: 'extend'; readonly value: ManifestFields }
   | { readonly kind: 'insert'; readonly at: number; readonly value: readonly unknown[] }
   | { readonly kind: 'remove'; readonly keys: Path }
 );
@@ -23,7 +23,7 @@ export type PatchOperation =
   | { readonly op: 'replace'; readonly path: string; readonly value: unknown }
   | { readonly op: 'remove'; readonly path: string };
 
-export function isFields(value: unknown): value is Fields {
+export function isFields(value: unknown): value is ManifestFields {
   return typeof value === 'object' && value !== null && !Array.isArray(value);
 }
 
@@ -49,7 +49,7 @@ export function findChanges(before: unknown, after: unknown, path: Path = []): C
   return isFields(before) && isFields(after) ? fieldChanges(before, after, path) : replaced;
 }
 
-function fieldChanges(before: Fields, after: Fields, path: Path): Change[] {
+function fieldChanges(before: ManifestFields, after: ManifestFields, path: Path): Change[] {
   const kept = Object.keys(before).filter((key) => Object.hasOwn(after, key));
   const removed = Object.keys(before).filter((key) => !Object.hasOwn(after, key));
   const added = Object.entries(after).filter(([key]) => !Object.hasOwn(before, key));

@@ -7,7 +7,7 @@ import { ANNOTATION_PREFIX, fieldsOf, listOf } from '../../inputs/kubernetes/pod
 import type { AnnotationValues } from '../gateway/annotations.ts';
 import { podTemplateInstruction, uncoveredPortAdvice, uncoveredPorts } from '../gateway/extra-ports.ts';
 import { expandTemplate, type Failure, type Membership } from '../gateway/membership.ts';
-import type { Fields } from './changes.ts';
+import type { ManifestFields } from './changes.ts';
 import { MOUNTS } from './containers.ts';
 import {
   adminPortOf,
@@ -154,7 +154,7 @@ function allowlistOf(target: InjectionTarget, ring: Membership, options: Sidecar
   };
 }
 
-function configFileOf(target: InjectionTarget, rings: readonly FencedRing[]): Fields {
+function configFileOf(target: InjectionTarget, rings: readonly FencedRing[]): ManifestFields {
   const { shield, quarantine, 'app-port': appPorts } = target.values;
   const { 'when-down': whenDown, 'dscp-marks': dscpMarks, 'kernel-path': kernelPath } = target.values;
   const proxyPorts = freePorts(target, rings);
@@ -201,7 +201,7 @@ function podEndpoint(port: number | undefined): string {
   return `[\${POD_IP}]:${port}`;
 }
 
-function certificateFiles(directory: string): Fields {
+function certificateFiles(directory: string): ManifestFields {
   return { certFile: `${directory}/tls.crt`, keyFile: `${directory}/tls.key`, caFile: `${directory}/ca.crt` };
 }
 

@@ -4,7 +4,7 @@ import { ACCOUNT_FOLDER } from '../../inputs/kubernetes/api.ts';
 import { ANNOTATION_PREFIX } from '../../inputs/kubernetes/pod.ts';
 import { RELEASE_LABEL } from '../gateway/known-apps.ts';
 import { FENCE_CONTAINER } from '../gateway/plan.ts';
-import type { Fields } from './changes.ts';
+import type { ManifestFields } from './changes.ts';
 import {
   adminPortOf,
   hasDefaultName,
@@ -34,9 +34,9 @@ const STARTUP_MAX_SECONDS = 120;
 
 export interface SidecarParts {
   /** The init container that installs the nftables rules. Undefined in listen mode. */
-  readonly rules: Fields | undefined;
-  readonly fence: Fields;
-  readonly volumes: readonly Fields[];
+  readonly rules: ManifestFields | undefined;
+  readonly fence: ManifestFields;
+  readonly volumes: readonly ManifestFields[];
 }
 
 export function sidecarParts(target: InjectionTarget, options: SidecarOptions, readsPods: boolean): SidecarParts {
@@ -49,7 +49,7 @@ export function sidecarParts(target: InjectionTarget, options: SidecarOptions, r
   };
 }
 
-function container(name: string, command: string, target: InjectionTarget, { image }: SidecarOptions): Fields {
+function container(name: string, command: string, target: InjectionTarget, { image }: SidecarOptions): ManifestFields {
   return {
     name,
     image,
@@ -61,7 +61,7 @@ function container(name: string, command: string, target: InjectionTarget, { ima
   };
 }
 
-function rulesContainer(target: InjectionTarget, options: SidecarOptions): Fields {
+function rulesContainer(target: InjectionTarget, options: SidecarOptions): ManifestFields {
   return {
     ...container(RULES_CONTAINER, 'intercept', target, options),
     securityContext: securityContext(0, ['NET_ADMIN', 'NET_RAW']),
@@ -73,7 +73,7 @@ function rulesContainer(target: InjectionTarget, options: SidecarOptions): Field
  * None of the probes uses /readyz, because that endpoint checks the app's gossip port. An app may work without gossip,
  * and a probe of /readyz would take its pod out of service.
  */
-function fenceContainer(target: InjectionTarget, options: SidecarOptions): Fields {
+function fenceContainer(target: InjectionTarget, options: SidecarOptions): ManifestFields {
   const port = adminPortOf(target);
   const probe = (path: string, periodSeconds: number, failureThreshold: number) => ({
     httpGet: { path, port },
@@ -104,12 +104,12 @@ function fenceCapabilities(target: InjectionTarget, { netAdmin }: SidecarOptions
  * Returns a postStart hook that waits for the fence. The kubelet starts the next container only after the hook has
  * finished. An httpGet hook would try only once.
  */
-function awaitStartup(port: number): Fields {
+function awaitStartup(port: number): ManifestFields {
   return { exec: { command: ['ringfence', 'await', '--admin', `http://127.0.0.1:${port}`] } };
 }
 
 /** Sets every field explicitly, so that none is inherited from the pod's securityContext. */
-function securityContext(uid: number, add: readonly string[]): Fields {
+function securityContext(uid: number, add: readonly string[]): ManifestFields {
   return {
     runAsUser: uid,
     runAsGroup: uid,
@@ -127,10 +127,10 @@ function securityContext(uid: number, add: readonly string[]): Fields {
  * Returns the container's environment. Every variable uses `valueFrom`, because Kubernetes would expand `$(NAME)` in a
  * literal value.
  */
-function environmentOf(target: InjectionTarget): Fields[] {
+function environmentOf(target: InjectionTarget): ManifestFields[] {
   const { 'config-map': configMap, 'token-secret': secret } = target.values;
   const field = (name: string, fieldPath: string) => ({ name, valueFrom: { fieldRef: { fieldPath } } });
-  const env: Fields[] = [field('NAMESPACE', 'metadata.namespace')];
+  const env: ManifestFields[] = [field('NAMESPACE', 'metadata.namespace')];
   if (isListenMode(target) || configMap !== undefined) env.push(field('POD_IP', 'status.podIP'));
   if (configMap !== undefined) env.push(field('RELEASE', `metadata.labels['${RELEASE_LABEL}']`));
   if (secret !== undefined) {
@@ -161,7 +161,10 @@ export function resourcesOf({ values, spec }: InjectionTarget): {
   };
 }
 
-function volumesOf({ values: { 'config-map': configMap, secret } }: InjectionTarget, readsPods: boolean): Fields[] {
+function volumesOf(
+  { values: { 'config-map': configMap, secret } }: InjectionTarget,
+  readsPods: boolean,
+): ManifestFields[] {
   const config =
     configMap === undefined
       ? downwardFile(CONFIG_KEY, `metadata.annotations['${CONFIG_ANNOTATION}']`)
@@ -179,7 +182,7 @@ function volumesOf({ values: { 'config-map': configMap, secret } }: InjectionTar
  * Returns a volume with a service account token that only the fence's container mounts. The volume works regardless of
  * automountServiceAccountToken on the pod or its service account.
  */
-function accountVolume(): Fields {
+function accountVolume(): ManifestFields {
   const sources = [
     { serviceAccountToken: { path: 'token' } },
     { configMap: { name: 'kube-root-ca.crt', items: [{ key: 'ca.crt', path: 'ca.crt' }] } },
@@ -188,6 +191,6 @@ function accountVolume(): Fields {
   return { name: MOUNTS.account.name, projected: { sources } };
 }
 
-function downwardFile(path: string, fieldPath: string): Fields {
+function downwardFile(path: string, fieldPath: string): ManifestFields {
   return { downwardAPI: { items: [{ path, fieldRef: { fieldPath } }] } };
 }

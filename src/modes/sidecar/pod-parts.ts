@@ -3,7 +3,7 @@ import * as z from 'zod';
 import { valueAt } from '../../inputs/config/file/fields.ts';
 import { ANNOTATION_PREFIX, fieldsOf, listOf, textOf } from '../../inputs/kubernetes/pod.ts';
 import { FENCE_CONTAINER } from '../gateway/plan.ts';
-import { type Fields, isEmpty, withValue } from './changes.ts';
+import { isEmpty, type ManifestFields, withValue } from './changes.ts';
 import { CONFIG_ANNOTATION, CONTAINER_NAMES, type SidecarParts, VOLUME_NAMES } from './containers.ts';
 import type { InjectionTarget, SidecarOptions } from './target.ts';
 
@@ -83,7 +83,7 @@ export function withSidecar(
 ): unknown {
   const isNative = isNativeSidecar(fence);
   let pod = withValue(target.object, FIELDS.annotations, annotationsWith(target, config, isNative));
-  const insert = (path: readonly string[], at: number, items: readonly Fields[]) => {
+  const insert = (path: readonly string[], at: number, items: readonly ManifestFields[]) => {
     if (items.length > 0) pod = withValue(pod, path, listOf(valueAt(pod, path)).toSpliced(at, 0, ...items));
   };
   // The fence goes after the ordinary init containers, so that they run as they did before injection. But the pod may
@@ -101,7 +101,7 @@ function annotationsWith(
   { object, context: { settings = {} } }: InjectionTarget,
   config: string | undefined,
   isNative: boolean,
-): Fields {
+): ManifestFields {
   const empty = Object.entries(FIELDS)
     .map(([name, path]) => [name, valueAt(object, path)] as const)
     .filter(([, value]) => isEmpty(value));

@@ -17,7 +17,7 @@ import {
   RELEASE_LABEL,
 } from '../gateway/known-apps.ts';
 import { type Failure, findMemberships, listedPorts, type Membership } from '../gateway/membership.ts';
-import type { Fields } from './changes.ts';
+import type { ManifestFields } from './changes.ts';
 
 export type StringMap = Readonly<Record<string, string>>;
 
@@ -73,9 +73,9 @@ export interface RingIdentity {
 export interface InjectionTarget extends PodAnnotations {
   /** The pod or template as it was given. */
   readonly object: unknown;
-  readonly spec: Fields;
+  readonly spec: ManifestFields;
   /** All containers, including init containers. */
-  readonly containers: readonly Fields[];
+  readonly containers: readonly ManifestFields[];
   readonly pod: Pod;
   readonly context: InjectionContext;
   /**

@@ -23,7 +23,7 @@ import {
   type SidecarOptions,
   whyFenceIsNeeded,
 } from '../sidecar/target.ts';
-import type { Decision, NewPod } from './review.ts';
+import type { NewPod, ReviewDecision } from './review.ts';
 
 /** This key is a Kubernetes label on a namespace, and an annotation on a pod. */
 const INJECT = `${ANNOTATION_PREFIX}inject`;
@@ -50,7 +50,7 @@ export function hasOptedIn({ summary }: NewPod, { labels }: Namespace): boolean 
   return 'inject' in summary.annotations || ANNOTATIONS.inject.safeParse(labels[INJECT]).data === true;
 }
 
-export function decide(pod: NewPod, namespace: Namespace, policy: Policy): Decision {
+export function decideInjection(pod: NewPod, namespace: Namespace, policy: Policy): ReviewDecision {
   if (!hasOptedIn(pod, namespace)) return { outcome: 'ignored', why: podMessage('did not opt in') };
   const injection = injectPod(pod.object, policy, injectionContextOf(namespace));
   if (injection.kind === 'already-injected') return recheckInjected(pod, namespace, policy);
@@ -70,7 +70,7 @@ export function decide(pod: NewPod, namespace: Namespace, policy: Policy): Decis
  * Warns about a pod that may gossip although it does not count as a member, and so gets no fence. The webhook sees one
  * pod at a time, so it can recognise such a pod only by the name of its app (KNOWN_NAMES).
  */
-function siblingWarning({ object, summary }: NewPod): Pick<Decision, 'warnings'> {
+function siblingWarning({ object, summary }: NewPod): Pick<ReviewDecision, 'warnings'> {
   const name = summary.labels[APP_NAME_LABEL] ?? '';
   if (!KNOWN_NAMES.includes(name) || !imageNames(readTarget(object, {})).includes(name)) return {};
   return {
@@ -97,7 +97,7 @@ function injectionContextOf({ name, labels, annotations, mesh }: Namespace): Inj
  * added the pod to a service mesh. If that mesh intercepts the gossip port, this webhook denies the pod or removes the
  * sidecar.
  */
-function recheckInjected(pod: NewPod, namespace: Namespace, policy: Policy): Decision {
+function recheckInjected(pod: NewPod, namespace: Namespace, policy: Policy): ReviewDecision {
   const why =
     meshOf(pod.summary.mesh) && meshObstacle(readTarget(uninjectPod(pod.object).pod, injectionContextOf(namespace)));
   return why === undefined ? { outcome: 'present' } : denyOrSkipIneligible(pod, namespace, why, policy);
@@ -106,7 +106,7 @@ function recheckInjected(pod: NewPod, namespace: Namespace, policy: Policy): Dec
 /**
  * Denies the pod, or admits it without a sidecar. If the pod would be cut off without a sidecar, the message says so.
  */
-function denyOrSkipIneligible(pod: NewPod, namespace: Namespace, why: string, policy: Policy): Decision {
+function denyOrSkipIneligible(pod: NewPod, namespace: Namespace, why: string, policy: Policy): ReviewDecision {
   const target = readTarget(pod.object, injectionContextOf(namespace));
   // Never deny a pod of an app that Ringfence recognises by itself. Otherwise an upgrade that teaches the webhook to
   // recognise a new app could block that app's pods.
@@ -115,7 +115,7 @@ function denyOrSkipIneligible(pod: NewPod, namespace: Namespace, why: string, po
   return denyOrSkip(pod, need ? `IS CUT OFF without a fence: ${need}. The pod ${why}` : why, { ...policy, unfit });
 }
 
-function denyOrSkip({ object }: NewPod, reason: string, { unfit }: Policy): Decision {
+function denyOrSkip({ object }: NewPod, reason: string, { unfit }: Policy): ReviewDecision {
   const why = podMessage(reason);
   if (unfit === 'deny') return { outcome: 'denied', why };
   return {

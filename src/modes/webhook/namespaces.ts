@@ -9,7 +9,7 @@ import {
 import type { WatchOptions } from '../../inputs/kubernetes/watch.ts';
 
 /** The timeout of one request to the API server. It is well below the 10 s that the API server waits for the review. */
-export const LOOKUP_TIMEOUT_MS = 3_000;
+export const NAMESPACE_TIMEOUT_MS = 3_000;
 
 export interface NamespaceLookup extends Omit<NamespaceWatch, 'namespaces'> {
   /**
@@ -28,8 +28,8 @@ export function createNamespaceLookup(options: Omit<WatchOptions, 'onChange'>): 
       const known = namespaces().find((one) => one.name === name);
       if (known !== undefined && isCurrent(known)) return known;
       const limit = new AbortController();
-      const timeoutMessage = `the API server did not return the namespace ${name} within ${LOOKUP_TIMEOUT_MS / 1_000} s`;
-      const cancel = options.clock.after(LOOKUP_TIMEOUT_MS, () => limit.abort(new ApiError(timeoutMessage)));
+      const timeoutMessage = `the API server did not return the namespace ${name} within ${NAMESPACE_TIMEOUT_MS / 1_000} s`;
+      const cancel = options.clock.after(NAMESPACE_TIMEOUT_MS, () => limit.abort(new ApiError(timeoutMessage)));
       const [found] = await listNamespaces(options.api, [name], limit.signal).finally(cancel);
       if (found === undefined) throw new ApiError(`the namespace ${name} does not exist`);
       return found;

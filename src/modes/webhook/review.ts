@@ -45,7 +45,7 @@ interface Review {
 export const OUTCOMES = ['injected', 'present', 'ignored', 'skipped', 'denied'] as const;
 export type Outcome = (typeof OUTCOMES)[number];
 
-export interface Decision {
+export interface ReviewDecision {
   readonly outcome: Outcome;
   readonly patch?: readonly PatchOperation[];
   /** Why the pod gets no sidecar, in one printable line. */
@@ -76,7 +76,7 @@ export function readReview(body: string): Review | string {
   return { uid, isDryRun, pod: { object, summary } };
 }
 
-export function reviewResponse(uid: string, { outcome, patch = [], why, warnings = [] }: Decision): object {
+export function reviewResponse(uid: string, { outcome, patch = [], why, warnings = [] }: ReviewDecision): object {
   if (outcome === 'denied') {
     return {
       ...TYPE_META,

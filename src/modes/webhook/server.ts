@@ -25,7 +25,7 @@ export const BODIES_MAX_BYTES = 16 * 1024 * 1024;
  * The maximum number of open connections. The API server opens one for each pod under review, and a ReplicaSet creates
  * up to 500 pods at once.
  */
-export const CONNECTIONS_MAX = 1_024;
+export const WEBHOOK_CONNECTIONS_MAX = 1_024;
 /**
  * The timeout for a TLS handshake, and for receiving a request. After this long, the API server has stopped waiting
  * anyway.
@@ -58,7 +58,7 @@ interface ListenerOptions {
   readonly onFailure?: (why: string) => void;
 }
 
-export interface Listener {
+export interface WebhookListener {
   readonly address: Endpoint;
   /** Closes each connection after its next response, so that clients move to another replica. */
   drain(): void;
@@ -83,12 +83,12 @@ export async function startListener({
   routes,
   certificates,
   onFailure = () => {},
-}: ListenerOptions): Promise<Listener> {
+}: ListenerOptions): Promise<WebhookListener> {
   const server =
     certificates === undefined ? createServer(HTTP_OPTIONS) : createRotatingServer(certificates, onFailure);
   const route = createRouter(routes);
   let isDraining = false;
-  boundConnections(server, CONNECTIONS_MAX);
+  boundConnections(server, WEBHOOK_CONNECTIONS_MAX);
   server.on('request', async (request: IncomingMessage, response: ServerResponse) => {
     const { status, contentType, body } = await route(request).catch((error: Error) => {
       onFailure(error.message);

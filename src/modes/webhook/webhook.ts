@@ -10,11 +10,11 @@ import { type AdminResponse, json, text } from '../../report/admin/http.ts';
 import type { MetricsPage } from '../../report/metrics/metrics-page.ts';
 import { createProblemLogger } from '../gateway/cluster-watch.ts';
 import { awaitGatewayPatch } from './await-gateway.ts';
-import { decide, hasOptedIn, type Policy } from './decide.ts';
+import { decideInjection, hasOptedIn, type Policy } from './decide.ts';
 import { createWebhookMetrics, type WebhookState } from './metrics.ts';
 import { createNamespaceLookup, type NamespaceLookup } from './namespaces.ts';
-import { type Decision, type NewPod, readReview, reviewResponse } from './review.ts';
-import { HttpError, type Listener, type Routes, startListener } from './server.ts';
+import { type NewPod, type ReviewDecision, readReview, reviewResponse } from './review.ts';
+import { HttpError, type Routes, startListener, type WebhookListener } from './server.ts';
 
 export interface WebhookOptions {
   readonly listen: Endpoint;
@@ -26,7 +26,7 @@ export interface WebhookOptions {
   readonly log: Log;
 }
 
-export interface Webhook extends Listener {
+export interface Webhook extends WebhookListener {
   readonly adminAddress: Endpoint;
 }
 
@@ -104,12 +104,12 @@ function adminRoutes(metrics: MetricsPage, whyNotReady: () => string | undefined
 /** Handles one AdmissionReview. If this throws, the webhook's failurePolicy decides what happens to the pod. */
 async function review(
   body: string,
-  decidePod: (pod: NewPod, isDryRun: boolean) => Promise<Decision>,
+  decidePod: (pod: NewPod, isDryRun: boolean) => Promise<ReviewDecision>,
 ): Promise<AdminResponse> {
   const request = readReview(body);
   if (typeof request === 'string') throw new HttpError(400, request);
   const { uid, pod, isDryRun } = request;
-  const decision: Decision = pod === undefined ? { outcome: 'ignored' } : await decidePod(pod, isDryRun);
+  const decision: ReviewDecision = pod === undefined ? { outcome: 'ignored' } : await decidePod(pod, isDryRun);
   return json<object>(200, reviewResponse(uid, decision));
 }
 
@@ -119,11 +119,11 @@ async function decideSidecar(
   namespaces: NamespaceLookup,
   { reviews }: WebhookState,
   { policy, log }: WebhookOptions,
-): Promise<Decision> {
+): Promise<ReviewDecision> {
   // The API server sends only pods that have opted in. If this pod does not appear to have opted in, the cached copy of
   // its namespace is stale.
   const namespace = await namespaces.find(pod.summary.namespace, (known) => hasOptedIn(pod, known));
-  const decision = decide(pod, namespace, policy);
+  const decision = decideInjection(pod, namespace, policy);
   if (!isDryRun) {
     reviews.set(decision.outcome, (reviews.get(decision.outcome) ?? 0) + 1);
     logDecision(log, pod, decision);
@@ -140,7 +140,7 @@ async function decideAwaitGateway(
   isDryRun: boolean,
   namespaces: NamespaceLookup,
   { policy, log }: WebhookOptions,
-): Promise<Decision> {
+): Promise<ReviewDecision> {
   const { namespace, name } = pod.summary;
   const patch = awaitGatewayPatch(pod, await namespaces.find(namespace, () => true), policy);
   const podName = oneLine(`${namespace}/${name}`);
@@ -150,7 +150,7 @@ async function decideAwaitGateway(
 
 const LEVELS = { injected: 'info', present: 'debug', ignored: 'debug', skipped: 'warn', denied: 'warn' } as const;
 
-function logDecision(log: Log, { summary }: NewPod, { outcome, why, warnings = [] }: Decision): void {
+function logDecision(log: Log, { summary }: NewPod, { outcome, why, warnings = [] }: ReviewDecision): void {
   const pod = oneLine(`${summary.namespace}/${summary.name}`);
   log[LEVELS[outcome]]({ pod, outcome }, `${outcome} ${pod}${why === undefined ? '' : `: ${why}`}`);
   for (const warning of warnings) log.warn({ pod }, `${pod}: ${warning}`);

@@ -41,7 +41,7 @@ const LEAF = 4;
  * An IP network. `address` has 16 bytes and `prefix` is out of 128 bits, so an IPv4 network has a prefix of at least
  * 96.
  */
-export interface Network {
+export interface IpNetwork {
   readonly address: Uint8Array;
   readonly prefix: number;
 }
@@ -60,7 +60,7 @@ export type UnlabelledFilter =
    * Unlabelled packets may be dropped unless their source is in `networks` or `addresses`. There may be at most
    * NETWORKS_MAX networks, and the addresses must satisfy `fitsFilter`.
    */
-  | { readonly kind: 'outside'; readonly networks: readonly Network[]; readonly addresses: readonly Uint8Array[] };
+  | { readonly kind: 'outside'; readonly networks: readonly IpNetwork[]; readonly addresses: readonly Uint8Array[] };
 
 /** Whether a filter can list all of these addresses. */
 export function fitsFilter(addresses: readonly Uint8Array[]): boolean {
@@ -250,10 +250,10 @@ function addLeaf(program: BpfProgram, keys: readonly Key[], found: Verdict): voi
 /**
  * Adds instructions that pass packets from any of `networks` or `addresses`, and jump to `drop` for all other packets.
  */
-function addAdmitted(program: BpfProgram, networks: readonly Network[], addresses: readonly Uint8Array[]): void {
+function addAdmitted(program: BpfProgram, networks: readonly IpNetwork[], addresses: readonly Uint8Array[]): void {
   if (!fitsFilter(addresses)) throw new RangeError(`${addresses.length} addresses`);
   if (networks.length > NETWORKS_MAX) throw new RangeError(`${networks.length} networks`);
-  const isV4 = ({ address, prefix }: Network) => prefix >= 96 && isV4Mapped(address);
+  const isV4 = ({ address, prefix }: IpNetwork) => prefix >= 96 && isV4Mapped(address);
   for (const family of [4, 6] as const) {
     program.place(`ipv${family}`);
     const ofFamily = networks.filter((network) => isV4(network) === (family === 4));
@@ -267,7 +267,7 @@ function addAdmitted(program: BpfProgram, networks: readonly Network[], addresse
  * Adds instructions that compare the source address with the network. They compare only the 32-bit words that the
  * prefix covers, starting at word `first`.
  */
-function addNetwork(program: BpfProgram, { address, prefix }: Network, first: number): void {
+function addNetwork(program: BpfProgram, { address, prefix }: IpNetwork, first: number): void {
   const bytes = Buffer.from(address);
   const source = first === 0 ? IPV6_SOURCE : IPV4_SOURCE - 12;
   const next = program.newLabel();

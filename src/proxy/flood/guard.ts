@@ -11,13 +11,13 @@ import { isV4Mapped, parseAddress } from '../../core/protocol/address.ts';
 import type { Fault, FenceRules, Rejection } from '../contract.ts';
 import type { Timer, Timers } from '../timers.ts';
 import { attachFilter, detachFilter, dropsAt, type FilterCalls } from './bpf.ts';
-import { buildFloodFilter, fitsFilter, NETWORKS_MAX, type Network, type UnlabelledFilter } from './filter.ts';
+import { buildFloodFilter, fitsFilter, type IpNetwork, NETWORKS_MAX, type UnlabelledFilter } from './filter.ts';
 import { wordsOf } from './interpreter.ts';
 import { udpOverflows } from './kernel-drops.ts';
 import { FloodMeter, FloodSources } from './meter.ts';
 
 /** The interval between rate checks while packets are being rejected. */
-export const TICK_MS = 100;
+export const RATE_CHECK_INTERVAL_MS = 100;
 /**
  * A burst is at least BURST_MIN rejections within BURST_MS, at a rate that counts as a flood. After a burst, the fence
  * attaches the socket filter immediately, because a flood would fill the receive buffer before the next regular check.
@@ -186,7 +186,7 @@ export class FloodGuard {
 
   #wait(calm: boolean): void {
     this.#calm = calm;
-    this.#timer = this.#options.timers.set(calm ? CALM_TICK_MS : TICK_MS, () => this.#tick());
+    this.#timer = this.#options.timers.set(calm ? CALM_TICK_MS : RATE_CHECK_INTERVAL_MS, () => this.#tick());
   }
 
   #watchBurst(atMs: number): void {
@@ -404,7 +404,7 @@ export function droppable(
   return sources.length === 0 ? { kind: 'none' } : { kind: 'from', sources };
 }
 
-function networkOf(text: string, prefix: number): Network | undefined {
+function networkOf(text: string, prefix: number): IpNetwork | undefined {
   const address = parseAddress(text);
   if (address === undefined) return undefined;
   return { address, prefix: isV4Mapped(address) && !text.includes(':') ? prefix + 96 : prefix };

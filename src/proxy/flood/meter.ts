@@ -8,7 +8,7 @@ const SAMPLE_MIN_MS = 50;
 /**
  * The quiet period: how long the rate must stay low before a flood is over. These are its initial and maximum values.
  */
-export const QUIET_MS = 5_000;
+export const FLOOD_QUIET_MS = 5_000;
 export const QUIET_MAX_MS = 60_000;
 /** A flood that starts within this time after the previous one is assumed to be the same attack. */
 const SOON_MS = 60_000;
@@ -23,7 +23,7 @@ export class FloodMeter {
   #perSecond = 0;
   #sampledAtMs: number;
   #total: number;
-  #quietMs = QUIET_MS;
+  #quietMs = FLOOD_QUIET_MS;
   /** When the rate was last above half of the limit. */
   #highAtMs = 0;
   #endedAtMs = Number.NEGATIVE_INFINITY;
@@ -88,7 +88,7 @@ export class FloodMeter {
 
   #begin(nowMs: number): boolean {
     const soon = nowMs - this.#endedAtMs < SOON_MS;
-    this.#quietMs = soon ? Math.min(QUIET_MAX_MS, this.#quietMs * 2) : QUIET_MS;
+    this.#quietMs = soon ? Math.min(QUIET_MAX_MS, this.#quietMs * 2) : FLOOD_QUIET_MS;
     this.#active = true;
     this.#highAtMs = nowMs;
     return true;

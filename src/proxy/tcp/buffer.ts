@@ -7,14 +7,14 @@
 import type { PathLimits } from '../contract.ts';
 import type { Timer, Timers } from '../timers.ts';
 import { type AnnouncedClaim, type HoldClaim, type StreamBudgets, weightOf } from './budget.ts';
-import type { Flow, FlowOf, FlowSink } from './relay.ts';
+import type { FlowOf, FlowSink, RelayFlow } from './relay.ts';
 import type { StreamScan } from './scan.ts';
 import { confirmFin, type SocketOwner, type StreamSocket } from './socket.ts';
 
 /** The reason why buffering was aborted. */
 export type HoldRefusal = 'hold_timeout' | 'hold_limit' | 'shield_memory';
 
-export interface HoldSettings {
+export interface BufferSettings {
   readonly scan: StreamScan;
   readonly timers: Timers;
   readonly limits: Pick<PathLimits, 'holdTimeoutMs' | 'holdBytes'>;
@@ -37,7 +37,7 @@ export interface Held {
 
 /** The base class of HeldRequest and HeldAnswer. Each instance makes one call, either to `ready` or to `refused`. */
 export abstract class Hold implements Held {
-  protected readonly settings: HoldSettings;
+  protected readonly settings: BufferSettings;
   /**
    * This stream's share of the buffer budget. It is created only when the first bytes arrive, because a response may
    * take a long time to start.
@@ -53,7 +53,7 @@ export abstract class Hold implements Held {
    */
   #state: 'reading' | 'room' | 'settled' = 'reading';
 
-  constructor(settings: HoldSettings) {
+  constructor(settings: BufferSettings) {
     this.settings = settings;
   }
 
@@ -169,7 +169,7 @@ export class HeldRequest extends Hold implements SocketOwner {
   readonly #handler: HeldRequestHandler;
   #ended = false;
 
-  constructor(socket: StreamSocket, settings: HoldSettings, handler: HeldRequestHandler) {
+  constructor(socket: StreamSocket, settings: BufferSettings, handler: HeldRequestHandler) {
     super(settings);
     this.#socket = socket;
     this.#handler = handler;
@@ -235,7 +235,7 @@ export class HeldRequest extends Hold implements SocketOwner {
  * caller must close that reservation when the stream ends.
  */
 export function holding(
-  settings: HoldSettings,
+  settings: BufferSettings,
   onHeld: (held: Held) => void,
   release: () => readonly Uint8Array[] | undefined,
 ): FlowOf {
@@ -246,7 +246,7 @@ export function holding(
   };
 }
 
-class HeldAnswer extends Hold implements Flow {
+class HeldAnswer extends Hold implements RelayFlow {
   readonly #sink: FlowSink;
   /**
    * Returns the bytes to forward. This field is cleared after its only call. The closure may retain a lot of memory,
@@ -256,7 +256,7 @@ class HeldAnswer extends Hold implements Flow {
   #flowing = false;
   #ended = false;
 
-  constructor(settings: HoldSettings, sink: FlowSink, release: () => readonly Uint8Array[] | undefined) {
+  constructor(settings: BufferSettings, sink: FlowSink, release: () => readonly Uint8Array[] | undefined) {
     super(settings);
     this.#sink = sink;
     this.#release = release;

@@ -18,7 +18,7 @@ import {
   unclearPeerOf,
 } from '../judge.ts';
 import { OutcomeWatch } from './outcome.ts';
-import { PROGRESS, type Progress } from './slots.ts';
+import { PROGRESS, type SlotProgress } from './slots.ts';
 
 const NO_LABEL = new Uint8Array(0);
 
@@ -137,7 +137,7 @@ export class ExchangeRecord {
     this.limited(frame, labelStateOf(frame.state), header.label, bytes, reason);
   }
 
-  progress(): Progress {
+  progress(): SlotProgress {
     if (this.#verdict?.decision.verdict === 'pass') return PROGRESS.passing;
     return this.#judged === undefined && this.#headerAtMs !== undefined ? PROGRESS.held : PROGRESS.idle;
   }

@@ -26,7 +26,7 @@ import { StreamPayload } from './payload.ts';
 import { rejectStream } from './reject.ts';
 import { type FlowOf, passing, startRelay, type Transform, transforming } from './relay.ts';
 import { type StreamScan, sizeOf } from './scan.ts';
-import type { Progress } from './slots.ts';
+import type { SlotProgress } from './slots.ts';
 import { IdleOwner, reset, type SocketOwner, type StreamSocket } from './socket.ts';
 
 const NO_BYTES = Buffer.alloc(0);
@@ -137,7 +137,7 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
     if (!this.#parts.context.starting() || !this.#wait(() => this.#begin())) this.#begin();
   }
 
-  progress(): Progress {
+  progress(): SlotProgress {
     return this.#record.progress();
   }
 

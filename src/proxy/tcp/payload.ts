@@ -21,12 +21,12 @@ import type { CachedPeer, LateReason } from '../judge.ts';
 import { headerToAdd, ownLabelOf, resealsForWire, sealLabelsOf } from '../judge.ts';
 import { PacketPayload } from '../packets.ts';
 import { type HoldClaim, type StreamBudgets, weightOf } from './budget.ts';
-import { type Held, type HoldSettings, holding } from './buffer.ts';
+import { type BufferSettings, type Held, holding } from './buffer.ts';
 import type { ExchangeParts } from './exchange-parts.ts';
 import type { ExchangeRecord } from './exchange-record.ts';
 import { hasMessage } from './header.ts';
 import { type FlowOf, passing } from './relay.ts';
-import { createStreamScan, joined, needsScan, PacketScan, type StreamRules, type StreamScan } from './scan.ts';
+import { concatenated, createStreamScan, needsScan, PacketScan, type StreamRules, type StreamScan } from './scan.ts';
 
 const NO_BYTES = new Uint8Array(0);
 /**
@@ -55,9 +55,9 @@ export class StreamPayload {
    * the first scan needs.
    */
   #holdsAnswer = false;
-  #requestWatch: Watch | undefined;
-  #openAnswerWatch: (() => Watch | undefined) | undefined;
-  #answerWatch: Watch | undefined;
+  #requestWatch: StreamObserver | undefined;
+  #openAnswerWatch: (() => StreamObserver | undefined) | undefined;
+  #answerWatch: StreamObserver | undefined;
 
   constructor(parts: ExchangeParts, stream: AcceptedStream, peer: CachedPeer, record: ExchangeRecord) {
     this.#parts = parts;
@@ -108,7 +108,7 @@ export class StreamPayload {
     };
   }
 
-  holdSettings(scan: StreamScan): HoldSettings {
+  holdSettings(scan: StreamScan): BufferSettings {
     const { budgets, settings, timers } = this.#parts;
     return { scan, budgets, timers, limits: settings.limits, peer: this.#stream.peer.address };
   }
@@ -183,7 +183,7 @@ export class StreamPayload {
    * Starts inspecting a rejected stream. `seen` contains the bytes read so far after the label. The caller pushes the
    * rest to the returned Watch.
    */
-  watchRejected(header: StreamHeader, seen: readonly Uint8Array[]): Watch | undefined {
+  watchRejected(header: StreamHeader, seen: readonly Uint8Array[]): StreamObserver | undefined {
     if (!hasMessage(header)) {
       inspectHead(this.#parts.context.payload, this.#record.source(header, true, false), seen[0]);
       return undefined;
@@ -302,7 +302,7 @@ export class StreamPayload {
     return bytes;
   }
 
-  #watch(header: StreamHeader, rejected: boolean, answer: boolean): Watch | undefined {
+  #watch(header: StreamHeader, rejected: boolean, answer: boolean): StreamObserver | undefined {
     const source = this.#record.source(header, rejected, answer);
     const counts = !rejected && this.observes();
     if (header.kind === 'packet') {
@@ -344,7 +344,7 @@ export function inspectHead(payload: PayloadAccess, source: FrameSource, head: U
 }
 
 /** Reads one direction of a stream after its bytes have been forwarded. */
-export interface Watch {
+export interface StreamObserver {
   /** Receives the next bytes after the label. The caller must not modify them afterwards. */
   push(chunk: Uint8Array): void;
   /** Signals the end of the stream. `complete` is false if the stream was aborted. Further calls do nothing. */
@@ -356,7 +356,7 @@ export interface Watch {
  * Returns a Watch that passes a stream's bytes to the exploit scan (`late`). It also passes them to inspection (`tap`),
  * for as long as inspection wants more bytes.
  */
-function watchStream(source: FrameSource, tap: StreamTap | undefined, late: LateScan | undefined): Watch {
+function watchStream(source: FrameSource, tap: StreamTap | undefined, late: LateScan | undefined): StreamObserver {
   const interest = createStreamInterest(source);
   let inspects = tap !== undefined;
   let ended = false;
@@ -383,7 +383,7 @@ function watchPacket(
   budgets: StreamBudgets,
   { rejected, peer }: FrameSource,
   onPacket: (body: Uint8Array) => void,
-): Watch {
+): StreamObserver {
   const budget = rejected ? budgets.watchedRejected : budgets.watched;
   const claim = budget.claim(peer.address, () => undefined);
   let chunks: Uint8Array[] | undefined = [];
@@ -404,7 +404,7 @@ function watchPacket(
       const all = chunks;
       stop();
       if (all !== undefined && complete && bytes >= DSKIT_DIGEST_BYTES) {
-        onPacket(joined(all).subarray(0, -DSKIT_DIGEST_BYTES));
+        onPacket(concatenated(all).subarray(0, -DSKIT_DIGEST_BYTES));
       }
     },
   };
@@ -414,15 +414,15 @@ function watchPacket(
  * Scans a stream that the fence forwards without buffering, to find out whether a later stage would reject the stream.
  * The scan counts towards the budget for buffered bytes, and stops if that budget is full.
  */
-class LateScan implements Watch {
+class LateScan implements StreamObserver {
   /** The scan and its limits. Cleared at the end of the stream, because the scan may retain a lot of memory. */
-  #settings: HoldSettings | undefined;
+  #settings: BufferSettings | undefined;
   readonly #announcedMax: number;
   readonly #onReason: (reason: LateReason) => void;
   readonly #claim: HoldClaim;
   #bytes = 0;
 
-  constructor(settings: HoldSettings, announcedMax: number, onReason: (reason: LateReason) => void) {
+  constructor(settings: BufferSettings, announcedMax: number, onReason: (reason: LateReason) => void) {
     this.#settings = settings;
     this.#announcedMax = announcedMax;
     this.#onReason = onReason;

@@ -12,7 +12,7 @@ import { MALFORMED_REASONS } from '../../core/protocol/reason.ts';
 import type { StreamHeader } from '../../core/protocol/stream-header.ts';
 import type { StreamSettings } from '../contract.ts';
 import type { Timer, Timers } from '../timers.ts';
-import type { Watch } from './payload.ts';
+import type { StreamObserver } from './payload.ts';
 import { IdleOwner, reset, type SocketOwner, type StreamSocket } from './socket.ts';
 
 /** How many characters of a foreign label an error message includes. This is enough to recognise the label. */
@@ -31,7 +31,7 @@ export interface RejectedStream {
    * Inspects the rest of the request while the fence reads and discards it. `watch` has already received the start of
    * the request.
    */
-  readonly watch: Watch | undefined;
+  readonly watch: StreamObserver | undefined;
   readonly timers: Timers;
 }
 
@@ -70,7 +70,7 @@ function isAlertmanagerStream({ transport, labelAt }: StreamHeader): boolean {
 
 /** Discards the rest of the client's data, then closes the socket. Limited in bytes and time. */
 class Drain extends IdleOwner {
-  readonly #watch: Watch | undefined;
+  readonly #watch: StreamObserver | undefined;
   readonly #timers: Timers;
   readonly #limits: StreamSettings['limits'];
   #timer: Timer | undefined;

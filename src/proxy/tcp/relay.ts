@@ -15,7 +15,7 @@ import { confirmFin, reset, type SocketOwner, type StreamSocket } from './socket
  * Processes the bytes of one direction of a relay, and writes the result to its FlowSink. It may write later than it
  * receives, because it may buffer the bytes first.
  */
-export interface Flow {
+export interface RelayFlow {
   /** Receives the next bytes. The caller must not modify them afterwards. */
   push(chunk: Uint8Array): void;
   /** Signals that the sender has finished with a FIN. */
@@ -37,7 +37,7 @@ export interface FlowSink {
   resume(): void;
 }
 
-export type FlowOf = (sink: FlowSink) => Flow;
+export type FlowOf = (sink: FlowSink) => RelayFlow;
 
 /** A flow that forwards bytes unchanged. */
 export const passing: FlowOf = (sink) => ({
@@ -130,8 +130,8 @@ class Relay implements SocketOwner {
   readonly #downstream: StreamSocket;
   readonly #request: RelayDirection;
   readonly #answer: RelayDirection;
-  readonly #requestFlow: Flow;
-  readonly #answerFlow: Flow;
+  readonly #requestFlow: RelayFlow;
+  readonly #answerFlow: RelayFlow;
   readonly #idle: Timer;
 
   constructor(relayed: Relayed) {

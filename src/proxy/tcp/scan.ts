@@ -157,7 +157,7 @@ function unchanged(bytes: readonly Uint8Array[]): Released {
 }
 
 /** Concatenates the chunks. A single chunk is returned without copying. */
-export function joined(chunks: readonly Uint8Array[]): Uint8Array {
+export function concatenated(chunks: readonly Uint8Array[]): Uint8Array {
   const [only] = chunks;
   return chunks.length === 1 && only !== undefined ? only : Buffer.concat(chunks);
 }
@@ -313,7 +313,7 @@ class PlainScan extends StreamScan {
     this.#reader = undefined;
     if (quarantine === undefined || this.#isUser || !this.#whole) return unchanged(chunks);
     const { message, stripped, dropped } = quarantinePushPull(
-      joined(chunks),
+      concatenated(chunks),
       quarantine,
       source,
       limits.decompressedBytes,
@@ -366,7 +366,7 @@ class SealedScan extends StreamScan {
   push(chunk: Uint8Array): boolean {
     this.#chunks.push(chunk);
     this.#bytes += chunk.length;
-    this.#frameBytes ??= sealedStreamBytes(this.#chunks.length === 1 ? chunk : joined(this.#chunks));
+    this.#frameBytes ??= sealedStreamBytes(this.#chunks.length === 1 ? chunk : concatenated(this.#chunks));
     if (this.#frameBytes === undefined) return false;
     // Every member rejects a frame that announces more than the maximum size (memberlist net.go `decryptRemoteState`),
     // so stop scanning such a frame.
@@ -418,14 +418,14 @@ class SealedScan extends StreamScan {
     const isSameSeal = target === opened.form && (target === 'empty' || label === releaseLabel);
     if (stripped + dropped === 0 && isSameSeal) return unchanged(chunks);
     const aad = target === 'label' ? releaseLabel : NO_BYTES;
-    const sealed = sealStream(this.#keyring, joined(bytes), aad, opened.version, opened.key);
-    const after = joined(chunks).subarray(this.#frameBytes);
+    const sealed = sealStream(this.#keyring, concatenated(bytes), aad, opened.version, opened.key);
+    const after = concatenated(chunks).subarray(this.#frameBytes);
     return { bytes: after.length === 0 ? [sealed] : [sealed, after], resealed: true, stripped, dropped };
   }
 
   #open(): void {
     const { label, releaseLabel, shield } = this.#rules;
-    const frame = joined(this.#chunks);
+    const frame = concatenated(this.#chunks);
     const opened = openSealedStream(this.#keyring, frame, label, releaseLabel);
     if (opened.ok) {
       const { plain, ...seal } = opened.value;
@@ -554,7 +554,7 @@ export class PacketScan extends StreamScan {
   }
 
   #split(): void {
-    const all = joined(this.#chunks);
+    const all = concatenated(this.#chunks);
     const digestAt = Math.max(0, all.length - DSKIT_DIGEST_BYTES);
     this.#body = all.subarray(0, digestAt);
     this.#digest = all.subarray(digestAt);

@@ -14,7 +14,7 @@ import { LinkedList, type Listed } from '../collections.ts';
  * and waiting for more data. `passing`: it is being forwarded.
  */
 export const PROGRESS = { idle: 0, held: 1, passing: 2 } as const;
-export type Progress = (typeof PROGRESS)[keyof typeof PROGRESS];
+export type SlotProgress = (typeof PROGRESS)[keyof typeof PROGRESS];
 
 /** How much a peer is trusted. `admitted`: it is on the allowlist. `proven`: it recently sent the ring's label. */
 const TRUST = { unknown: 0, admitted: 1, proven: 2 } as const;
@@ -46,7 +46,7 @@ export interface Slot<C> extends Listed<Slot<C>> {
 }
 
 /** In all methods, `view` is a bit set of VIEW flags that describes the peer. */
-export class Slots<C extends { progress(): Progress }> {
+export class Slots<C extends { progress(): SlotProgress }> {
   readonly #open = new LinkedList<Slot<C>>();
   readonly #holders = new Map<string, Holder>();
 
@@ -103,7 +103,7 @@ export class Slots<C extends { progress(): Progress }> {
    * fence is buffering, then those that it is forwarding (PROGRESS). In a tie, it chooses the peer with the lowest
    * priority (`rankOf`), and then the oldest connection.
    */
-  #leastWorth(mayGo: (holder: Holder, progress: Progress) => boolean): Slot<C> | undefined {
+  #leastWorth(mayGo: (holder: Holder, progress: SlotProgress) => boolean): Slot<C> | undefined {
     let found: Slot<C> | undefined;
     let least = Number.POSITIVE_INFINITY;
     let left = SEARCHED_MAX;
@@ -119,7 +119,7 @@ export class Slots<C extends { progress(): Progress }> {
   }
 }
 
-function yields(holder: Holder, progress: Progress, newcomer: Holder): boolean {
+function yields(holder: Holder, progress: SlotProgress, newcomer: Holder): boolean {
   const lead = rankOf(newcomer) - rankOf(holder);
   if (lead > 0 || (lead === 0 && progress !== PROGRESS.passing)) return true;
   // At this point, the priority of `newcomer` is not high enough to evict the connection of `holder`. There is one

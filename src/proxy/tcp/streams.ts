@@ -14,14 +14,14 @@ import type { ExchangeParts } from './exchange-parts.ts';
 import { INSPECTED_PACKET_MAX_BYTES } from './payload.ts';
 import { createPeerCache } from './peer-cache.ts';
 import { type Md5, nodeMd5 } from './scan.ts';
-import { type Progress, Slots } from './slots.ts';
+import { type SlotProgress, Slots } from './slots.ts';
 import { type Resettable, reset, type StreamSocket } from './socket.ts';
 
 /** An object that handles one connection for its whole life. */
 export interface Connection {
   /** Starts reading. `onDone` is called once, when all of the connection's sockets have closed. */
   start(onDone: () => void): void;
-  progress(): Progress;
+  progress(): SlotProgress;
   /**
    * Immediately resets the connections to both the app and the peer. When the caller evicts a connection, it passes the
    * limit that was reached as `reason`. The eviction is then counted and reported.

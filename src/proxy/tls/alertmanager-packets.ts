@@ -26,7 +26,7 @@ import type { AppHealth } from '../app.ts';
 import type { AcceptedStream, FenceContext, StreamSettings } from '../contract.ts';
 import { CachedPeer, judge, type Keep, refuseUnread, refuseUnreadStream } from '../judge.ts';
 import { createPacketGate, type PacketGate, passedPacket } from '../packets.ts';
-import { PROGRESS, type Progress } from '../tcp/slots.ts';
+import { PROGRESS, type SlotProgress } from '../tcp/slots.ts';
 import { reset } from '../tcp/socket.ts';
 import type { Connection } from '../tcp/streams.ts';
 
@@ -117,7 +117,7 @@ export class AlertmanagerPackets implements Connection {
     socket.resume();
   }
 
-  progress(): Progress {
+  progress(): SlotProgress {
     return this.#upstream === undefined ? PROGRESS.held : PROGRESS.passing;
   }
 

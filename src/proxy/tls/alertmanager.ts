@@ -8,7 +8,7 @@ import type { LimitedReason } from '../../core/policy/reason.ts';
 import { decodeAlertmanagerFrame } from '../../core/protocol/alertmanager.ts';
 import type { AcceptedStream } from '../contract.ts';
 import { judge, refuseUnreadStream } from '../judge.ts';
-import { PROGRESS, type Progress } from '../tcp/slots.ts';
+import { PROGRESS, type SlotProgress } from '../tcp/slots.ts';
 import { reset } from '../tcp/socket.ts';
 import type { Connection } from '../tcp/streams.ts';
 import { AlertmanagerPackets, type AlertmanagerParts, HELD_CHUNKS_MAX } from './alertmanager-packets.ts';
@@ -71,7 +71,7 @@ export class AlertmanagerConnection implements Connection {
     socket.resume();
   }
 
-  progress(): Progress {
+  progress(): SlotProgress {
     return this.#inner?.progress() ?? PROGRESS.idle;
   }
 

@@ -22,7 +22,7 @@ import type { MalformedReason } from '../../core/protocol/reason.ts';
 import type { AcceptedStream, Endpoint, FenceContext, StreamSettings } from '../contract.ts';
 import { judge, refuseUnread, refuseUnreadStream } from '../judge.ts';
 import { inspectHead } from '../tcp/payload.ts';
-import { PROGRESS, type Progress } from '../tcp/slots.ts';
+import { PROGRESS, type SlotProgress } from '../tcp/slots.ts';
 import { reset } from '../tcp/socket.ts';
 import type { Connection } from '../tcp/streams.ts';
 import { causeOf, dialTls, type ServerCheck, serveTls, type TlsCause, type TlsTerms } from './tls-socket.ts';
@@ -88,7 +88,7 @@ export class TlsConnection implements Connection {
     raw.resume();
   }
 
-  progress(): Progress {
+  progress(): SlotProgress {
     return this.#inner?.progress() ?? PROGRESS.idle;
   }
 

@@ -29,9 +29,9 @@ import type { OpenStreams } from './tcp/streams.ts';
 import type { EngineFence, EngineFenceEvents, LinuxEngine } from './thread/engine.ts';
 import {
   createSharedMemory,
-  type FenceStart,
-  FenceStatus,
+  type EngineFenceStart,
   monotonicMs,
+  SharedFenceStatus,
   type SharedMemory,
   STATUS,
 } from './thread/messages.ts';
@@ -68,7 +68,7 @@ export function createTransparentPath(
 ): DataPath {
   const { port, uid, worker, network } = options;
   const memory = createSharedMemory();
-  const status = new FenceStatus(memory);
+  const status = new SharedFenceStatus(memory);
   const health = createAppHealth(context, status.flag(STATUS.appUp));
   shareAppSeals(context, status.flag(STATUS.appSeals));
   let families: readonly Family[] = [4];
@@ -290,7 +290,7 @@ export function fenceStart(
   { worker, network, streams, proxyPort, port, tcpSource, hold, marks }: TransparentOptions,
   memory: SharedMemory,
   families: readonly Family[],
-): FenceStart {
+): EngineFenceStart {
   const { label, queues, peersBuffer, peers, waits, floodPacketsPerSecond } = worker;
   const needsNode = streams.tls !== undefined || streams.transport === 'alertmanager';
   return {

@@ -19,7 +19,7 @@ import type {
   BriefAdoption,
   BriefFence,
 } from '../../control/api/adoption.ts';
-import type { LabelFallback, SourceStatus } from '../../control/api/peer-parts.ts';
+import type { LabelFallback, ReportedSource } from '../../control/api/peer-parts.ts';
 import type { FenceState } from '../../control/fence/state.ts';
 import {
   labelledSenders,
@@ -185,7 +185,7 @@ export function showFallbacks({ adoption, env: { clock } }: FenceState, limit: n
 }
 
 /** Lists each source of the fence's allowlist, with its last result. */
-export function showDns({ adoption, env: { clock } }: FenceState): SourceStatus[] {
+export function showDns({ adoption, env: { clock } }: FenceState): ReportedSource[] {
   return adoption.admission.sources().map(({ lastSuccessMs, problem, addresses, ...source }) => ({
     name: escapeText(sourceText(source)),
     lastSuccess: timeOrNull(clock, lastSuccessMs),

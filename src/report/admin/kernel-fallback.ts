@@ -1,5 +1,5 @@
 /** The status sections about the kernel fallback: when the fences were down, and from whom DSCP marks arrive. */
-import type { Marks } from '../../control/adoption/readiness/marks.ts';
+import type { DscpArrivals } from '../../control/adoption/readiness/marks.ts';
 import { whoText } from '../../control/adoption/readiness/texts.ts';
 import type { DowntimeStatus, MarksStatus } from '../../control/api/status.ts';
 import type { FenceState } from '../../control/fence/state.ts';
@@ -38,7 +38,7 @@ export function downtimeStatus(fences: readonly FenceState[]): DowntimeStatus | 
  * Returns the status section about the members' DSCP marks. Returns null if marks are not used, or if nothing is known
  * about them yet. `note` describes the effect of any missing marks, and is null if there is no effect.
  */
-export function marksStatus(marks: Marks | undefined, fences: number): MarksStatus | null {
+export function marksStatus(marks: DscpArrivals | undefined, fences: number): MarksStatus | null {
   if (marks === undefined) return null;
   const { arriving, missing, losses } = marks;
   const note = marksFinding(marks, fences)?.text ?? null;

@@ -28,7 +28,7 @@ const HEADER_MAX_BYTES = 8 * 1024;
 const HEADERS_TIMEOUT_MS = 5_000;
 const REQUEST_TIMEOUT_MS = 10_000;
 const KEEP_ALIVE_MS = 5_000;
-export const CONNECTIONS_MAX = 128;
+export const ADMIN_CONNECTIONS_MAX = 128;
 
 export interface AdminServer {
   /** The listen address. */
@@ -91,7 +91,7 @@ export function createAdminServer(view: ProcessState, options: AdminOptions, clo
     },
     (request, response) => void handle(view, feed, options, clock, request, response),
   );
-  boundConnections(server, CONNECTIONS_MAX);
+  boundConnections(server, ADMIN_CONNECTIONS_MAX);
   return server;
 }
 

@@ -1,7 +1,7 @@
 /** The findings about individual fences: problems that need action, gaps in protection, and limits of detection. */
 import { groups } from '../../base/process/group-by.ts';
 import type { Evidence } from '../../control/adoption/readiness/evidence.ts';
-import type { Marks } from '../../control/adoption/readiness/marks.ts';
+import type { DscpArrivals } from '../../control/adoption/readiness/marks.ts';
 import { isForeignMember } from '../../control/adoption/readiness/ownership.ts';
 import { whoText } from '../../control/adoption/readiness/texts.ts';
 import { mergeAlarmsOf } from '../../control/fence/merge-findings.ts';
@@ -48,7 +48,7 @@ type Candidates = (Finding | false | undefined)[];
 /** Returns the findings of one ring's fences. Each problem lists the fences that have it. */
 export function fencesFindings(
   fences: readonly FenceState[],
-  marks: Marks | undefined,
+  marks: DscpArrivals | undefined,
   surroundings: FenceSurroundings,
 ): Finding[] {
   // Fences at the same stage have the same informational findings (`notesOf`), and only the numbers in them differ. So

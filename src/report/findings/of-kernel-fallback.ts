@@ -2,7 +2,7 @@
  * The findings about the kernel fallback, for one or more fences. They report recent downtime, and what the ring would
  * lose while a fence is down.
  */
-import type { Marks } from '../../control/adoption/readiness/marks.ts';
+import type { DscpArrivals } from '../../control/adoption/readiness/marks.ts';
 import { membersText } from '../../control/adoption/readiness/texts.ts';
 import type { FenceState } from '../../control/fence/state.ts';
 import { agoMs, downtimeText, reportableDowntime } from '../../control/telemetry/downtime.ts';
@@ -18,7 +18,7 @@ export function downtimeFinding(fences: readonly FenceState[]): Finding | undefi
  * detect reassigned addresses, and to signal that a fence is down. There is a finding only if the missing marks weaken
  * the kernel fallback.
  */
-export function marksFinding(marks: Marks | undefined, fences: number): Finding | undefined {
+export function marksFinding(marks: DscpArrivals | undefined, fences: number): Finding | undefined {
   if (marks === undefined || marks.losses.length === 0) return undefined;
   const { missing, losses } = marks;
   const them = missing.length === 1 ? 'that member' : 'those members';

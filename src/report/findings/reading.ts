@@ -4,7 +4,7 @@ import type { SuspectInstance } from '../../control/ring/deviations.ts';
 import type { ClassifiedMember } from '../../control/ring/members.ts';
 import type { RingPod } from '../../control/ring/orphans.ts';
 import { foreignNameKey, type RingReport } from '../../control/ring/report.ts';
-import type { GatewayState, OtherPorts, UnfencedPort } from '../../control/telemetry/gateway-state.ts';
+import type { GatewayState, OpenPodPorts, UnfencedPort } from '../../control/telemetry/gateway-state.ts';
 import { type PeerText, peerTextOf } from '../../control/telemetry/peer-text.ts';
 import { isAliveOrSuspect } from '../../core/gossip/members.ts';
 import { escapeBytes, escapeText } from '../../core/protocol/codec/text.ts';
@@ -27,7 +27,7 @@ export interface RingReading extends RingReport {
   /** The ring's pods, if a gateway knows them. */
   pods(): readonly RingPod[];
   /** The local pods that listen on other ports instead of the ring's gossip port. */
-  otherPorts(): readonly (OtherPorts & { readonly pod: string })[];
+  otherPorts(): readonly (OpenPodPorts & { readonly pod: string })[];
   /** The open gossip ports of the ring's local pods that have no fence. */
   unfencedPorts(): readonly UnfencedPort[];
   /**

@@ -3,7 +3,7 @@
  * the findings' texts instead.
  */
 
-import type { SourceStatus } from '../../control/api/peer-parts.ts';
+import type { ReportedSource } from '../../control/api/peer-parts.ts';
 import type { Level } from './row.ts';
 
 /**
@@ -24,6 +24,6 @@ export function withoutFigures(text: string): string {
 }
 
 /** Whether an entry of `dns` in the admin API represents a ring's pods. Early builds send no `kind`. */
-export function isPodsSource({ kind, name }: Pick<SourceStatus, 'kind' | 'name'>): boolean {
+export function isPodsSource({ kind, name }: Pick<ReportedSource, 'kind' | 'name'>): boolean {
   return kind === undefined ? name.startsWith('pods of ') : kind === 'pods';
 }

@@ -3,17 +3,17 @@
 import type { VNode } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
 import { Banner } from './banner.tsx';
-import { Cluster } from './cluster.tsx';
-import { Downtime } from './downtime.tsx';
+import { ClusterSection } from './cluster.tsx';
+import { DowntimeNotice } from './downtime.tsx';
 import { Header } from './header.tsx';
 import { useLive } from './live.ts';
 import { Problems } from './parts/text.tsx';
-import { Clock } from './parts/time.tsx';
+import { ClockProvider } from './parts/time.tsx';
 import { Pods } from './pods.tsx';
-import { Rings } from './rings.tsx';
+import { RingList } from './rings.tsx';
 import { DemoStory } from './story.tsx';
 
-export function App(): VNode {
+export function WebUi(): VNode {
   const [isPaused, setPaused] = useState(false);
   const live = useLive(isPaused);
   const { overview, connection, skewMs } = live;
@@ -24,23 +24,23 @@ export function App(): VNode {
       overview && (
         <div class={isLive ? undefined : 'stale'}>
           {overview.story && <DemoStory story={overview.story} />}
-          {overview.away && <Downtime away={overview.away} />}
+          {overview.away && <DowntimeNotice away={overview.away} />}
           {overview.gateway && <Problems problems={overview.gateway.problems} />}
           {overview.gateway?.cluster && (
-            <Cluster
+            <ClusterSection
               cluster={overview.gateway.cluster}
               bannerText={isLive ? overview.verdict.text : ''}
               localRings={overview.rings.map(({ id }) => id)}
             />
           )}
-          <Rings overview={overview} isLive={isLive} />
+          <RingList overview={overview} isLive={isLive} />
           {overview.gateway && <Pods gateway={overview.gateway} />}
         </div>
       ),
     [overview, isLive],
   );
   return (
-    <Clock skewMs={skewMs} isRunning={!isPaused}>
+    <ClockProvider skewMs={skewMs} isRunning={!isPaused}>
       <a class="skip" href="#main">
         Skip to main content
       </a>
@@ -57,6 +57,6 @@ export function App(): VNode {
           <a href="metrics">Metrics</a>
         </footer>
       )}
-    </Clock>
+    </ClockProvider>
   );
 }

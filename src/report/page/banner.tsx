@@ -5,7 +5,7 @@
 import type { VNode } from 'preact';
 import { useEffect } from 'preact/hooks';
 import type { Verdict } from '../admin/overview/model.ts';
-import { timeOfDay } from './format.ts';
+import { utcTimeOfDay } from './format.ts';
 import type { Live } from './live.ts';
 import { faviconOf, Icon, VERDICT_ICONS } from './parts/icon.tsx';
 
@@ -37,7 +37,7 @@ function headlineOf({ connection, overview, heardMs, skewMs }: Live): Omit<Verdi
   }
   const sentences = [
     connection === 'refused' && 'Too many browser tabs are connected, or a proxy cannot reach the fence.',
-    overview && `The data below is from ${timeOfDay(heardMs + skewMs)} UTC, and may be stale.`,
+    overview && `The data below is from ${utcTimeOfDay(heardMs + skewMs)} UTC, and may be stale.`,
     'Reconnecting automatically.',
   ];
   return { kind: 'unsure', head: 'The fence is not responding', text: sentences.filter(Boolean).join(' ') };

@@ -35,7 +35,7 @@ interface ClusterProps {
   readonly localRings: readonly string[];
 }
 
-export function Cluster({ cluster, bannerText, localRings }: ClusterProps): VNode {
+export function ClusterSection({ cluster, bannerText, localRings }: ClusterProps): VNode {
   const [query, setQuery] = useState('');
   if (cluster.leader === null) return <p class="cluster wrap soft">{cluster.note}</p>;
   const rows = cluster.rings.rows.map((row) => ({

@@ -3,7 +3,7 @@ import type { VNode } from 'preact';
 import type { DowntimeOverview } from '../admin/overview/model.ts';
 import { Ago } from './parts/time.tsx';
 
-export function Downtime({ away: { isLong, head, text, until } }: { readonly away: DowntimeOverview }): VNode {
+export function DowntimeNotice({ away: { isLong, head, text, until } }: { readonly away: DowntimeOverview }): VNode {
   return (
     <section class="wrap" id="away" aria-labelledby="away-head">
       <div class={isLong ? 'problems' : 'problems brief'}>

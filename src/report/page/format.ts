@@ -3,13 +3,13 @@ import type { PeerRow } from '../admin/overview/model.ts';
 
 const NUMBERS = new Intl.NumberFormat('en');
 
-export function number(value: number): string {
+export function groupedNumber(value: number): string {
   return NUMBERS.format(value);
 }
 
 /** "1 member", "1,000 members". */
-export function count(value: number, noun: string): string {
-  return `${number(value)} ${noun}${value === 1 ? '' : 's'}`;
+export function groupedCount(value: number, noun: string): string {
+  return `${groupedNumber(value)} ${noun}${value === 1 ? '' : 's'}`;
 }
 
 /** Rounded to one unit: "40 s", "3 min". */
@@ -21,7 +21,7 @@ export function duration(ms: number): string {
 }
 
 /** Formats the time of day in UTC, like the logs. */
-export function timeOfDay(time: number | string): string {
+export function utcTimeOfDay(time: number | string): string {
   return new Date(time).toISOString().slice(11, 19);
 }
 

@@ -1,7 +1,7 @@
 /** The header: the process's title, the connection state, and the pause and theme buttons. */
 import type { VNode } from 'preact';
 import { useLayoutEffect, useState } from 'preact/hooks';
-import { timeOfDay } from './format.ts';
+import { utcTimeOfDay } from './format.ts';
 import type { Live } from './live.ts';
 import { useNow } from './parts/time.tsx';
 
@@ -12,7 +12,7 @@ interface HeaderProps {
 }
 
 export function Header({ live, isPaused, onPause }: HeaderProps): VNode {
-  const time = `${timeOfDay(useNow())} UTC`;
+  const time = `${utcTimeOfDay(useNow())} UTC`;
   const states = { live: time, connecting: 'connecting', lost: 'disconnected', refused: 'disconnected' };
   return (
     <header class="top wrap">

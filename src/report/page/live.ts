@@ -10,10 +10,10 @@ const SILENCE_MAX_MS = 15_000;
 const RETRY_MS = 2_000;
 
 /** `refused` means that the fence, or a proxy in front of it, responded with an HTTP error. */
-export type Connection = 'connecting' | 'live' | 'lost' | 'refused';
+export type FeedState = 'connecting' | 'live' | 'lost' | 'refused';
 
 export interface Live {
-  readonly connection: Connection;
+  readonly connection: FeedState;
   /** The latest overview. */
   readonly overview?: Overview;
   /** How far the server's clock is ahead of the browser's. */

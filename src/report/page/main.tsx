@@ -1,6 +1,6 @@
 /** The entry of the page's bundle. */
 import { render } from 'preact';
-import { App } from './app.tsx';
+import { WebUi } from './app.tsx';
 
 document.body.replaceChildren();
-render(<App />, document.body);
+render(<WebUi />, document.body);

@@ -2,10 +2,16 @@
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import type { Overview } from '../admin/overview/model.ts';
-import { Ring } from './ring/ring.tsx';
+import { RingSection } from './ring/ring.tsx';
 import { RingTable } from './ring-table.tsx';
 
-export function Rings({ overview, isLive }: { readonly overview: Overview; readonly isLive: boolean }): VNode | null {
+export function RingList({
+  overview,
+  isLive,
+}: {
+  readonly overview: Overview;
+  readonly isLive: boolean;
+}): VNode | null {
   const { rings, worst, takesToken, story } = overview;
   const [chosen, setChosen] = useState(() => new URLSearchParams(location.search).get('ring'));
   const shown = rings.find(({ id }) => id === chosen) ?? rings.find(({ id }) => id === worst);
@@ -35,7 +41,7 @@ export function Rings({ overview, isLive }: { readonly overview: Overview; reado
         </div>
       )}
       <div onFocusIn={keep} onPointerDown={keep}>
-        <Ring
+        <RingSection
           key={shown.id}
           ring={shown}
           takesToken={takesToken}

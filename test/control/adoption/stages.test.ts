@@ -1,6 +1,6 @@
 /** Every change of a stage goes through one guard. */
 import t from 'tap';
-import { CHECK_INTERVAL_MS, LOG_INTERVAL_MS } from '../../../src/control/adoption/auto.ts';
+import { AUTO_CHECK_INTERVAL_MS, LOG_INTERVAL_MS } from '../../../src/control/adoption/auto.ts';
 import type { ManualStep } from '../../../src/control/adoption/manual-step.ts';
 import type { Readiness } from '../../../src/control/adoption/readiness/readiness.ts';
 import { CHECK_GAP_MAX_MS } from '../../../src/control/adoption/settling.ts';
@@ -259,7 +259,7 @@ t.test(
     for (const [i, stage] of (['accept', 'label', 'enforce'] as const).entries()) {
       let tookMs = 0;
       for (; applied.length === i && tookMs < 60_000; tookMs += 500) await clock.pass(500);
-      t.ok(tookMs > 37_500 && tookMs <= 37_500 + 2 * CHECK_INTERVAL_MS, `${stage} after ${tookMs} ms`);
+      t.ok(tookMs > 37_500 && tookMs <= 37_500 + 2 * AUTO_CHECK_INTERVAL_MS, `${stage} after ${tookMs} ms`);
       t.equal(applied.length, i + 1);
       t.equal(machine.stage(), stage);
     }
@@ -280,7 +280,7 @@ t.test('never on unsafe or unknown, and a break begins anew', async (t) => {
     steps.delete('label');
     await clock.pass(30_000);
     steps.set('label', stepTo('label', 'unknown'));
-    await clock.pass(CHECK_INTERVAL_MS);
+    await clock.pass(AUTO_CHECK_INTERVAL_MS);
     steps.delete('label');
     await clock.pass(30_000);
     t.equal(machine.stage(), 'accept', 'a break of one look: the wait begins anew');
@@ -313,7 +313,7 @@ t.test('looks that came too late prove nothing', async (t) => {
   late.machine.start();
   await clock.pass(30_000);
   nowMs += CHECK_GAP_MAX_MS + 30_000;
-  await clock.pass(CHECK_INTERVAL_MS);
+  await clock.pass(AUTO_CHECK_INTERVAL_MS);
   t.equal(late.machine.stage(), 'accept', 'nobody saw whether it was safe in between');
   t.equal(machine.stage(), 'label', 'while this one looked all the time');
 });
@@ -335,16 +335,16 @@ t.test(
     const clockwork = () => steps.set('label', stepTo('label', 'unsafe', against('a', `sent ${count++} packets`)));
     for (let i = 0; i < 60; i++) {
       clockwork();
-      await clock.pass(CHECK_INTERVAL_MS);
+      await clock.pass(AUTO_CHECK_INTERVAL_MS);
     }
     t.equal(waits.length, 1, 'a figure that moves is no news');
     for (let i = 0; i < 60; i++) {
       steps.set('label', stepTo('label', 'unsafe', against(`m${i}`)));
-      await clock.pass(CHECK_INTERVAL_MS);
+      await clock.pass(AUTO_CHECK_INTERVAL_MS);
     }
     t.ok(waits.length <= 2 + 60_000 / LOG_INTERVAL_MS, `${waits.length} lines for 60 changes in a minute`);
     steps.set('label', stepTo('label', 'unsafe', against('last')));
-    await clock.pass(LOG_INTERVAL_MS + CHECK_INTERVAL_MS);
+    await clock.pass(LOG_INTERVAL_MS + AUTO_CHECK_INTERVAL_MS);
     matches(t, waits.at(-1), /^label: not safe: last/, 'the last one is said, if late');
   },
 );

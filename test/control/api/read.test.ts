@@ -7,7 +7,7 @@ import {
   evidenceOf,
   isComplete,
   isIntact,
-  ROWS_MAX,
+  READ_ROWS_MAX,
   readResponse,
   UNREADABLE,
 } from '../../../src/control/api/read.ts';
@@ -70,8 +70,8 @@ t.test('an invalid row is skipped', async (t) => {
 });
 
 t.test('a list is cut to a length that commands can handle', async (t) => {
-  const { rows = [] } = readResponse(schema, { rows: Array(ROWS_MAX + 1).fill(ROW) }) ?? {};
-  t.strictSame([rows.length, isComplete(rows)], [ROWS_MAX, false]);
+  const { rows = [] } = readResponse(schema, { rows: Array(READ_ROWS_MAX + 1).fill(ROW) }) ?? {};
+  t.strictSame([rows.length, isComplete(rows)], [READ_ROWS_MAX, false]);
 });
 
 t.test("another program's response is not read at all", async (t) => {

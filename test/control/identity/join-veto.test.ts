@@ -3,7 +3,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import t from 'tap';
 import { ownershipLookup } from '../../../src/control/adoption/readiness/ownership.ts';
 import { createJoinRetries } from '../../../src/control/identity/join-retries.ts';
-import type { Table } from '../../../src/control/identity/join-veto.ts';
+import type { MemberTableAnswer } from '../../../src/control/identity/join-veto.ts';
 import { rejoin } from '../../../src/control/identity/rejoin.ts';
 import { createQuarantine } from '../../../src/core/gossip/merge/quarantine.ts';
 import { OPEN_JOIN_MS } from '../../../src/core/gossip/open-joins.ts';
@@ -65,7 +65,7 @@ function joins({
   const refused = { atMs: clock.now(), peer: { address: PEER, port: 7946 } };
   gossip.openJoins.frame(foreignFrame(otherLabel ?? '', { ...refused, labelState: otherLabel ? 'foreign' : 'none' }));
   let sent = 0;
-  const answer = async (entries: Entry[], told: readonly PushPullNode[]): Promise<Table> => {
+  const answer = async (entries: Entry[], told: readonly PushPullNode[]): Promise<MemberTableAnswer> => {
     sent += told.length;
     return {
       outcome: 'table',

@@ -2,7 +2,10 @@
 import t from 'tap';
 import type { RememberedAddress } from '../../../src/control/adoption/readiness/remembered.ts';
 import type { RingMemory } from '../../../src/control/adoption/state-file.ts';
-import { CHECK_INTERVAL_MS, createRememberedMembers } from '../../../src/control/identity/remembered-members.ts';
+import {
+  createRememberedMembers,
+  MEMBERS_CHECK_INTERVAL_MS,
+} from '../../../src/control/identity/remembered-members.ts';
 import type { IndirectJoin } from '../../../src/core/gossip/indirect-joins.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
 import { matches } from '../../matches.ts';
@@ -43,14 +46,14 @@ t.test('written when members came or went, and a few times in the window', async
   const { clock, now, saved, remembering } = stand();
   remembering.start();
   now.evidence = [row()];
-  await clock.pass(CHECK_INTERVAL_MS);
+  await clock.pass(MEMBERS_CHECK_INTERVAL_MS);
   matches(t, saved, [{ transport: 'dskit', addresses: [{ address: A, members: [{ name: 'm-1' }] }] }]);
-  await clock.pass(WINDOW_MS / 10 - CHECK_INTERVAL_MS);
+  await clock.pass(WINDOW_MS / 10 - MEMBERS_CHECK_INTERVAL_MS);
   t.equal(saved.length, 1);
-  await clock.pass(CHECK_INTERVAL_MS);
+  await clock.pass(MEMBERS_CHECK_INTERVAL_MS);
   t.equal(saved.length, 2, 'because its times grow old');
   now.evidence = [row(), row({ name: 'm-2', address: '10.0.0.2' })];
-  await clock.pass(CHECK_INTERVAL_MS);
+  await clock.pass(MEMBERS_CHECK_INTERVAL_MS);
   t.equal(saved.length, 3);
   remembering.stop();
   t.equal(saved.length, 4, 'at the end once more');
@@ -75,7 +78,7 @@ t.test('without DNS only an answer of the member itself makes what is remembered
   remembering.start();
   remembering.confirm(A);
   remembering.confirm('10.0.0.9');
-  await clock.pass(CHECK_INTERVAL_MS);
+  await clock.pass(MEMBERS_CHECK_INTERVAL_MS);
   t.strictSame(
     saved[0]?.addresses.map(({ address, atMs }) => `${address} ${startMs - atMs}`),
     [`${A} 0`, '10.0.0.2 60000'],
@@ -91,9 +94,9 @@ t.test('without DNS only an answer of the member itself makes what is remembered
 t.test('fences that started at different times write at the same moment', async (t) => {
   const counts = [1_000, 7_000].map(async (laterMs) => {
     const { clock, startMs, saved, remembering } = stand();
-    await clock.pass(CHECK_INTERVAL_MS - (startMs % CHECK_INTERVAL_MS) + laterMs);
+    await clock.pass(MEMBERS_CHECK_INTERVAL_MS - (startMs % MEMBERS_CHECK_INTERVAL_MS) + laterMs);
     remembering.start();
-    await clock.pass(CHECK_INTERVAL_MS - laterMs - 1);
+    await clock.pass(MEMBERS_CHECK_INTERVAL_MS - laterMs - 1);
     const before = saved.length;
     await clock.pass(1);
     return [before, saved.length];
@@ -104,9 +107,9 @@ t.test('fences that started at different times write at the same moment', async 
 t.test('that the app has listened is written at the next look', async (t) => {
   const { clock, now, saved, remembering } = stand();
   remembering.start();
-  await clock.pass(CHECK_INTERVAL_MS);
+  await clock.pass(MEMBERS_CHECK_INTERVAL_MS);
   now.appPort = 'used';
-  await clock.pass(CHECK_INTERVAL_MS);
+  await clock.pass(MEMBERS_CHECK_INTERVAL_MS);
   t.strictSame(
     saved.map(({ appPort }) => appPort),
     [undefined, 'used'],
@@ -126,8 +129,8 @@ t.test('joins outlive a restart, and their end is written at the next look', asy
     joins: { all: () => [...joins], add: (one) => joins.push(one) },
     save: (ring) => saved.push(ring.joins),
   }).start();
-  await clock.pass(CHECK_INTERVAL_MS);
+  await clock.pass(MEMBERS_CHECK_INTERVAL_MS);
   joins.pop();
-  await clock.pass(CHECK_INTERVAL_MS);
+  await clock.pass(MEMBERS_CHECK_INTERVAL_MS);
   t.strictSame(saved, [[join], undefined]);
 });

@@ -15,12 +15,12 @@ import {
 } from '../../../src/core/gossip/peer-records.ts';
 import {
   createPeerTable,
-  type Evidence,
   MEMORY,
   PeerHandle,
   type PeerTable,
   type PeerTableOptions,
   peerTableBytes,
+  type SentLabel,
   STAMP_FRESH_MS,
 } from '../../../src/core/gossip/peers.ts';
 import { parseAddress } from '../../../src/core/protocol/address.ts';
@@ -42,7 +42,7 @@ const fresh = (options: PeerTableOptions = OPTIONS): PeerTable =>
   createPeerTable(new ArrayBuffer(peerTableBytes(options.peers)), options);
 
 /** Evidence at times relative to NOW. */
-function after(...shown: [Evidence, number][]): PeerTable {
+function after(...shown: [SentLabel, number][]): PeerTable {
   const table = fresh();
   for (const [evidence, atMs] of shown) table.learn(PEER, evidence, NOW + atMs);
   return table;
@@ -242,7 +242,7 @@ t.test('a buffer that is too small is refused when the table is made', async (t)
 });
 
 t.test('property: while there is room, the table remembers what a plain map of evidence would', async (t) => {
-  const kind = fc.constantFrom<Evidence>('own', 'none', 'foreign');
+  const kind = fc.constantFrom<SentLabel>('own', 'none', 'foreign');
   const step = fc.tuple(fc.nat(2), kind, fc.nat(OPTIONS.windowMs / 4));
   const property = fc.property(fc.array(step, { maxLength: 30 }), (steps) => {
     const table = fresh();
@@ -406,7 +406,7 @@ t.test('a record that never stays in one hand is given up', async (t) => {
 });
 
 type Step =
-  | { readonly do: 'learn'; readonly peer: number; readonly evidence: Evidence }
+  | { readonly do: 'learn'; readonly peer: number; readonly evidence: SentLabel }
   | { readonly do: 'sent' | 'unlabelled' | 'look'; readonly peer: number }
   | { readonly do: 'wait'; readonly ms: number };
 
@@ -415,7 +415,7 @@ const peer = fc.nat({ max: PEERS - 1 });
 const STEP: fc.Arbitrary<Step> = fc.oneof(
   fc.record({
     ...{ do: fc.constant('learn' as const), peer },
-    evidence: fc.constantFrom<Evidence>('own', 'none', 'foreign'),
+    evidence: fc.constantFrom<SentLabel>('own', 'none', 'foreign'),
   }),
   fc.record({ do: fc.constantFrom('sent' as const, 'unlabelled' as const, 'look' as const), peer }),
   fc.record({ do: fc.constant('wait' as const), ms: fc.constantFrom(1, 30, 101, 6_000, 700_000) }),

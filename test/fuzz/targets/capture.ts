@@ -7,7 +7,7 @@ import { buildReport } from '../../../src/commands/inspect/build-report.ts';
 import { ETHERTYPE, LINK } from '../../../src/commands/inspect/capture/link.ts';
 import { createCaptureReader } from '../../../src/commands/inspect/capture/reader.ts';
 import { parsePorts } from '../../../src/commands/inspect/inspect.ts';
-import { findingText, frameText, reportText, summaryText } from '../../../src/commands/inspect/terminal/text.ts';
+import { captureFindingText, frameText, reportText, summaryText } from '../../../src/commands/inspect/terminal/text.ts';
 import { sealPacket, sealStream } from '../../../src/core/protocol/encryption.ts';
 import { encodeCompound } from '../../../src/core/protocol/packet.ts';
 import { ethernet, ip4, ip6, pcap, pcapng, type Record, udp } from '../../commands/inspect/capture/build.ts';
@@ -26,7 +26,7 @@ function inspect(chunks: readonly Uint8Array[], port: string, hasKeys: boolean):
   const analysis = new Analysis({
     ports: parsePorts([port]),
     keyring: hasKeys ? KEYRING : undefined,
-    onFinding: (finding) => lines.push(findingText(finding, PIPE)),
+    onFinding: (finding) => lines.push(captureFindingText(finding, PIPE)),
     onFrame: (line) => lines.push(frameText(line)),
   });
   const reader = createCaptureReader((frame) => analysis.frame(frame));

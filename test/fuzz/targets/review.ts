@@ -2,7 +2,7 @@
 import { deepStrictEqual, notStrictEqual, ok } from 'node:assert';
 import type { Namespace } from '../../../src/inputs/kubernetes/namespace-watch.ts';
 import { awaitGatewayPatch } from '../../../src/modes/webhook/await-gateway.ts';
-import { decide, type Policy } from '../../../src/modes/webhook/decide.ts';
+import { decideInjection, type Policy } from '../../../src/modes/webhook/decide.ts';
 import { readReview, reviewResponse } from '../../../src/modes/webhook/review.ts';
 import { gatewayOf } from '../../commands/check/played-cluster.ts';
 import { alertmanagerPod, consulServerPod, lokiPod } from '../../modes/gateway/pods.ts';
@@ -21,7 +21,7 @@ function podSeeds(): unknown[] {
   const annotations = Object.entries(settings).map(([name, value]) => [`ringfence.dev/${name}`, value]);
   const review = readReview(reviewOf(member()));
   ok(typeof review !== 'string' && review.pod !== undefined);
-  const injected = applyPatch(member(), decide(review.pod, TRACES, POLICY).patch ?? []);
+  const injected = applyPatch(member(), decideInjection(review.pod, TRACES, POLICY).patch ?? []);
   return [
     member(),
     member({ [INJECT]: 'enabled', ...Object.fromEntries(annotations) }, { initContainers: [APP], volumes: [] }),
@@ -46,7 +46,7 @@ export const target = defineTarget({
     const { pod, uid } = review;
     const policy = { ...POLICY, unfit, gateway: hasGateway ? GATEWAY : undefined };
     const given = structuredClone(pod.object);
-    const decision = decide(pod, TRACES, policy);
+    const decision = decideInjection(pod, TRACES, policy);
     applyPatch(pod.object, awaitGatewayPatch(pod, TRACES, policy));
     deepStrictEqual(pod.object, given, 'the pod of the review is not changed');
     assertPrintable([decision.why, ...(decision.warnings ?? [])].join('\n'));
@@ -56,6 +56,6 @@ export const target = defineTarget({
     const patched = applyPatch(pod.object, decision.patch ?? []);
     const again = readReview(reviewOf(patched, { namespace: pod.summary.namespace }));
     ok(typeof again !== 'string' && again.pod !== undefined, 'the patched pod is a pod');
-    if (decision.outcome === 'injected') notStrictEqual(decide(again.pod, TRACES, policy).outcome, 'injected');
+    if (decision.outcome === 'injected') notStrictEqual(decideInjection(again.pod, TRACES, policy).outcome, 'injected');
   },
 });

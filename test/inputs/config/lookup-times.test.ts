@@ -5,9 +5,9 @@ import {
   MEMBER_WAIT_MS,
   SLOW_WAIT_MS,
 } from '../../../src/control/probe/identity-probe.ts';
-import { PAUSE_MAX_MS } from '../../../src/control/probe/shared-answers.ts';
+import { REPEAT_DELAY_MAX_MS } from '../../../src/control/probe/shared-answers.ts';
 import { lookupTimesFor, STRANGER_WAIT_MS } from '../../../src/inputs/config/lookup-times.ts';
-import { ANSWER_WAIT_MS as DNS_WAIT_MS, LAST_RETRY_MS } from '../../../src/inputs/discovery/dns.ts';
+import { DNS_QUERY_TIMEOUT_MS as DNS_WAIT_MS, LAST_RETRY_MS } from '../../../src/inputs/discovery/dns.ts';
 import { LOOKUP_TIMEOUT_MS } from '../../../src/inputs/discovery/resolver.ts';
 import { PRESENCE_WAIT_MS } from '../../../src/proxy/pending-frames.ts';
 import { configOf } from '../../control/fence/config-kit.ts';
@@ -45,5 +45,5 @@ t.test('the default wait, a longer one and none have the same times', async (t) 
 
 t.test('the timeouts that do not depend on the setting are in order', async (t) => {
   t.ok(isAscending([MEMBER_WAIT_MS, CHECKS_WAIT_MS, STRANGER_WAIT_MS]), 'the identity probe');
-  t.ok(PAUSE_MAX_MS + MEMBER_WAIT_MS + SLOW_WAIT_MS < PRESENCE_WAIT_MS, 'broadcasts wait for a slow member');
+  t.ok(REPEAT_DELAY_MAX_MS + MEMBER_WAIT_MS + SLOW_WAIT_MS < PRESENCE_WAIT_MS, 'broadcasts wait for a slow member');
 });

@@ -6,9 +6,9 @@ import { SYSTEM_CLOCK } from '../../../src/base/process/clock.ts';
 import { FenceAdmission } from '../../../src/inputs/discovery/admission.ts';
 import { Discovery } from '../../../src/inputs/discovery/discovery.ts';
 import {
-  ANSWER_WAIT_MS,
   candidatesOf,
   createDnsLookup,
+  DNS_QUERY_TIMEOUT_MS,
   type DnsLookup,
   parseResolvConf,
   type ResolvConf,
@@ -112,7 +112,7 @@ t.test('silence and garbage end in time, and are failures', async (t) => {
     const before = asked.length;
     const answer = ask(lookup);
     await until('asked', () => asked.length >= before + 2);
-    await clock.pass(ANSWER_WAIT_MS);
+    await clock.pass(DNS_QUERY_TIMEOUT_MS);
     await rejects(t, answer, { message: /^A of ring\.test: (timed out|malformed response)$/ }, what);
   }
   t.equal(clock.planned(), 0, 'nothing is left behind');

@@ -10,9 +10,9 @@ import { join } from 'node:path';
 import type { Test } from 'tap';
 import t from 'tap';
 import {
-  ANSWER_MAX_BYTES,
   ANSWER_MAX_MS,
   type ApiSettings,
+  BUFFERED_MAX_BYTES,
   CONNECT_MAX_MS,
   createApi,
   settingsInPod,
@@ -240,7 +240,7 @@ t.test('an answer has its bounds in time and bytes', async (t) => {
     const more = () => response.destroyed || (response.write(part) ? setImmediate(more) : response.once('drain', more));
     more();
   });
-  const tooLong = `SERVER/ returned more than ${ANSWER_MAX_BYTES / 1024 / 1024} MiB`;
+  const tooLong = `SERVER/ returned more than ${BUFFERED_MAX_BYTES / 1024 / 1024} MiB`;
   t.equal((await failure(endless.api.get('/', {}, ignore))).message, tooLong);
   const events = await endless.api.watch('/', {});
   t.equal((await failure(events[Symbol.asyncIterator]().next())).message, tooLong);

@@ -2,7 +2,7 @@
 import t from 'tap';
 import type { WatchEvent, WritableApi } from '../../../src/inputs/kubernetes/api.ts';
 import { ApiError } from '../../../src/inputs/kubernetes/api-error.ts';
-import { Election, LEASE_MS, RENEW_MS } from '../../../src/inputs/kubernetes/election.ts';
+import { Election, LEADER_LEASE_MS, RENEW_MS } from '../../../src/inputs/kubernetes/election.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
 
 interface LeasePatch {
@@ -81,7 +81,7 @@ t.test('a leader that cannot renew its Lease steps down before another gateway t
   const { a, leaders } = await startTwo();
   a.link = 'cut';
   const phases = new Set<string>();
-  for (let ms = 0; ms < LEASE_MS + 2 * POLL_MS; ms += 100) {
+  for (let ms = 0; ms < LEADER_LEASE_MS + 2 * POLL_MS; ms += 100) {
     phases.add(leaders().join());
     await clock.pass(100);
   }
@@ -104,7 +104,7 @@ t.test('a gateway does not take a free Lease until it is able to lead', async (t
   const { clock, start } = setUp();
   const a = start('a');
   a.mayLead = false;
-  await clock.pass(2 * LEASE_MS + POLL_MS);
+  await clock.pass(2 * LEADER_LEASE_MS + POLL_MS);
   t.strictSame([a.writes, a.election.leader()], [0, { why: 'no gateway holds the Lease' }]);
   a.mayLead = true;
   await clock.pass(POLL_MS);

@@ -1,7 +1,7 @@
 /** When a gateway makes the Lease. rig/chart-lifecycle.test.ts shows that on a real API server, and rig/leader.test.ts the election. */
 import t from 'tap';
 import type { WritableApi } from '../../../src/inputs/kubernetes/api.ts';
-import { Election, LEASE_MS } from '../../../src/inputs/kubernetes/election.ts';
+import { Election, LEADER_LEASE_MS } from '../../../src/inputs/kubernetes/election.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
 import { matches } from '../../matches.ts';
 
@@ -26,18 +26,18 @@ t.test('a missing Lease is made, after Helm has had time to make its own', async
   };
   const names = { namespace: 'ringfence', name: 'ours', identity: 'gateway' };
   const election = new Election({ api, clock, ...names, mayLead: () => true, problem: () => undefined });
-  await clock.pass(2 * LEASE_MS);
+  await clock.pass(2 * LEADER_LEASE_MS);
   election.start();
-  await clock.pass(LEASE_MS - 1);
+  await clock.pass(LEADER_LEASE_MS - 1);
   t.strictSame(made, []);
   matches(t, election.leader(), { why: /there is no Lease/ });
-  await clock.pass(LEASE_MS);
+  await clock.pass(LEADER_LEASE_MS);
   t.strictSame(made, [[OWNER]]);
   t.strictSame([election.uid(), election.isLeader()], ['made', true]);
   clock.stepWall(3_600_000);
-  await clock.pass(LEASE_MS);
+  await clock.pass(LEADER_LEASE_MS);
   t.ok(
-    Math.abs(clock.wallNow() - Date.parse(renewTime)) < LEASE_MS,
+    Math.abs(clock.wallNow() - Date.parse(renewTime)) < LEADER_LEASE_MS,
     'renewTime follows a correction of the wall clock',
   );
   await election.stop(AbortSignal.abort());

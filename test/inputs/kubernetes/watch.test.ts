@@ -4,7 +4,7 @@ import { type KubernetesApi, type Query, WATCH_SECONDS, type WatchEvent } from '
 import { ApiError } from '../../../src/inputs/kubernetes/api-error.ts';
 import { createNamespaceWatch } from '../../../src/inputs/kubernetes/namespace-watch.ts';
 import { createPodWatch, listPods } from '../../../src/inputs/kubernetes/pod-watch.ts';
-import { OBJECTS_MAX, PAUSE_MAX_MS } from '../../../src/inputs/kubernetes/watch.ts';
+import { BACKOFF_MAX_MS, OBJECTS_MAX } from '../../../src/inputs/kubernetes/watch.ts';
 import { createFakeClock, settle } from '../../base/process/fake-clock.ts';
 import { matches, rejects } from '../../matches.ts';
 
@@ -186,7 +186,7 @@ t.test('while the server is away, what is known stays, and it is asked less and 
   for (let failures = 0; failures < 8; failures++) {
     (await next()).fail(new ApiError('refuses connections'));
     await settle();
-    await clock.pass(Math.min(PAUSE_MAX_MS, 1_000 * 2 ** failures));
+    await clock.pass(Math.min(BACKOFF_MAX_MS, 1_000 * 2 ** failures));
   }
   t.strictSame(problems.splice(0), ['refuses connections'], 'the same problem is told once');
   t.equal(known(), 'a');
@@ -195,7 +195,7 @@ t.test('while the server is away, what is known stays, and it is asked less and 
   (await next()).fail(new ApiError('too much to do', { status: 429, retryAfterMs: 50_000 }));
   await clock.pass(49_999);
   t.ok(await isQuiet(), 'the server is left alone as long as it wants');
-  await clock.pass(1 + PAUSE_MAX_MS);
+  await clock.pass(1 + BACKOFF_MAX_MS);
   const events = createEvents();
   (await next()).answer(events.events);
   await settle();
@@ -210,7 +210,7 @@ t.test('a watch that is stopped asks nothing more, and may be started again', as
   (await next()).answer(events.events);
   watch.stop();
   await events.tell('DELETED', pod('a'));
-  await clock.pass(PAUSE_MAX_MS);
+  await clock.pass(BACKOFF_MAX_MS);
   t.ok(await isQuiet());
   t.equal(known(), 'a');
   watch.start();

@@ -3,8 +3,8 @@ import { firstStage } from '../../../src/control/adoption/first-stage.ts';
 import type { Fence } from '../../../src/control/fence/fence.ts';
 import { START_WITHIN_MS } from '../../../src/control/fence/unused-port.ts';
 import type { Pod } from '../../../src/inputs/kubernetes/pod.ts';
-import { CHECK_INTERVAL_MS } from '../../../src/modes/gateway/app-ports.ts';
-import { TICK_MS } from '../../../src/modes/gateway/pod-reconciler.ts';
+import { PORT_CHECK_INTERVAL_MS } from '../../../src/modes/gateway/app-ports.ts';
+import { RECONCILE_INTERVAL_MS } from '../../../src/modes/gateway/pod-reconciler.ts';
 import { ringLabelsOf } from '../../../src/modes/gateway/ring-labels.ts';
 import { wish } from '../../control/adoption/stages.ts';
 import { matches } from '../../matches.ts';
@@ -320,7 +320,7 @@ t.test('a pod that opens no gossip port keeps its fence, unless it is a ready po
   ]);
   await clock.pass(10 * START_WITHIN_MS);
   world.listening.add('a 7946').add('b 9094').add('c 9094');
-  await clock.pass(CHECK_INTERVAL_MS + 1_000);
+  await clock.pass(PORT_CHECK_INTERVAL_MS + 1_000);
   t.strictSame(done, ['remove b', 'open b alertmanager.main.default']);
   t.strictSame(states(), [
     'default/tempo-ingester-0 fenced',
@@ -348,7 +348,7 @@ t.test('a pod that leaves the watch keeps its rules only if the API server confi
     await after(() => {
       world.pods = [pod('a', '10.0.0.1')];
     });
-    await clock.pass(2 * TICK_MS);
+    await clock.pass(2 * RECONCILE_INTERVAL_MS);
     world.podsNamed = podsNamed;
     await after(() => {
       world.pods = [];
@@ -379,7 +379,7 @@ t.test(
     await after(() => {
       world.pods = [pod('a', '10.0.0.1'), pod('b', '10.0.0.2')];
     });
-    await clock.pass(2 * TICK_MS);
+    await clock.pass(2 * RECONCILE_INTERVAL_MS);
     t.strictSame(states(), ['default/a fenced', 'default/b fenced']);
     t.strictSame(
       gateway.members().map(({ pod }) => pod.addresses),
@@ -397,7 +397,7 @@ t.test(
       world.pods = [pod('a', '10.0.0.2'), pod('b', '10.0.0.4')];
     });
     t.strictSame(ofGuards(), ['leave ns-b', 'open ns-c tempo.default'], 'then it takes precedence');
-    await clock.pass(TICK_MS);
+    await clock.pass(RECONCILE_INTERVAL_MS);
     await after(() => {
       world.pods = [pod('a', '10.0.0.1')];
     });

@@ -7,7 +7,7 @@ import type { GatewayFile } from '../../../src/inputs/config/gateway-schema.ts';
 import { parseConfig } from '../../../src/inputs/config/load.ts';
 import type { KubernetesApi } from '../../../src/inputs/kubernetes/api.ts';
 import type { LocalPod } from '../../../src/modes/gateway/pod-reconciler.ts';
-import { type Predecessor, queryPredecessors } from '../../../src/modes/gateway/predecessors.ts';
+import { type PreviousGateway, queryPredecessors } from '../../../src/modes/gateway/predecessors.ts';
 import { createReadinessProbe, INITIAL_FENCE_WAIT_MS } from '../../../src/modes/gateway/readiness.ts';
 import { startAdmin } from '../../../src/report/admin/server.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
@@ -17,7 +17,7 @@ import { adminFence, processOf } from '../../report/admin/helpers.ts';
 
 const local = (name: string, why?: string, plan: object = { fences: [{}] }) =>
   ({ pod: { namespace: 'ns', name }, plan, why }) as LocalPod;
-const old = (...pods: string[]): Predecessor[] => [{ name: 'old', fencedPods: new Set(pods) }];
+const old = (...pods: string[]): PreviousGateway[] => [{ name: 'old', fencedPods: new Set(pods) }];
 
 const OPTIONS = {
   clock: SYSTEM_CLOCK,
@@ -28,7 +28,7 @@ const OPTIONS = {
 };
 
 /** A gateway whose time for the first fences is over. */
-async function open(t: Test, pods: LocalPod[], others: Predecessor[], written = '', namespacesFault?: string) {
+async function open(t: Test, pods: LocalPod[], others: PreviousGateway[], written = '', namespacesFault?: string) {
   const clock = createFakeClock();
   const world = { isKnown: false, isClusterCurrent: true, pods: [local('first', 'is getting its fence')], others };
   const warnings: string[] = [];
@@ -80,7 +80,7 @@ t.test('an update waits for the pods of the old gateway', async (t) => {
 t.test("the gateway's own faults", async (t) => {
   const file = `${t.testdir()}/key`;
   const written = `rings: [{ ring: a, encryption: { keyFiles: [${JSON.stringify(file)}] } }]`;
-  const reasons = async (pods: LocalPod[], others: Predecessor[]) =>
+  const reasons = async (pods: LocalPod[], others: PreviousGateway[]) =>
     (await open(t, pods, others, written, 'wrong netnsDir')).probe();
   const both = ['wrong netnsDir', `encryption.keyFiles: ${file}: no such file`];
   t.strictSame(await reasons([], old()), both, 'stop an update also on a node without members');

@@ -2,10 +2,15 @@ import t from 'tap';
 import { PEER_PORTS_MAX } from '../../../src/core/gossip/other-ports.ts';
 import type { FenceConfig } from '../../../src/inputs/config/resolve.ts';
 import { RingPortTracker } from '../../../src/modes/gateway/ring-port-tracker.ts';
-import { allocateRingPorts, listPorts, type PortRequest, type RingPod } from '../../../src/modes/gateway/ring-ports.ts';
+import {
+  allocateRingPorts,
+  listPorts,
+  type PodWithPorts,
+  type PortRequest,
+} from '../../../src/modes/gateway/ring-ports.ts';
 import { podOf, tempoPod } from './pods.ts';
 
-function member(port: number, namespace: string, running: boolean): RingPod {
+function member(port: number, namespace: string, running: boolean): PodWithPorts {
   return { pod: { namespace, running }, rings: [{ cluster: 'traces', port }] };
 }
 

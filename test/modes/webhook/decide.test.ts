@@ -6,8 +6,8 @@ import type { Namespace } from '../../../src/inputs/kubernetes/namespace-watch.t
 import { matchesSelector } from '../../../src/inputs/kubernetes/selector.ts';
 import { withValue } from '../../../src/modes/sidecar/changes.ts';
 import { injectPod, type Patched } from '../../../src/modes/sidecar/inject.ts';
-import { decide, type Policy } from '../../../src/modes/webhook/decide.ts';
-import { createNamespaceLookup, LOOKUP_TIMEOUT_MS } from '../../../src/modes/webhook/namespaces.ts';
+import { decideInjection, type Policy } from '../../../src/modes/webhook/decide.ts';
+import { createNamespaceLookup, NAMESPACE_TIMEOUT_MS } from '../../../src/modes/webhook/namespaces.ts';
 import { type NewPod, readReview, reviewResponse } from '../../../src/modes/webhook/review.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
 import { lacks, matches } from '../../matches.ts';
@@ -19,7 +19,7 @@ const INJECTED = injectPod(member(), POLICY, { namespace: 'traces' }) as Patched
 
 function decideOn(object: unknown, namespace: Partial<Namespace> = {}, policy: Partial<Policy> = {}) {
   const { pod } = readReview(reviewOf(object)) as { pod: NewPod };
-  return decide(pod, { ...TRACES, ...namespace }, { ...POLICY, ...policy });
+  return decideInjection(pod, { ...TRACES, ...namespace }, { ...POLICY, ...policy });
 }
 
 t.test("the patch is the injector's, and a second review changes nothing", async (t) => {
@@ -139,7 +139,7 @@ t.test('a silent API server does not hold a review', async (t) => {
     namespaces.find('traces', () => true),
     /namespace traces within 3 s/,
   );
-  await clock.pass(LOOKUP_TIMEOUT_MS);
+  await clock.pass(NAMESPACE_TIMEOUT_MS);
   await refused;
 });
 

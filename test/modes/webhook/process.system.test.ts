@@ -6,7 +6,7 @@ import { type RequestOptions, request } from 'node:https';
 import type { Socket } from 'node:net';
 import { text } from 'node:stream/consumers';
 import t from 'tap';
-import { BODIES_MAX_BYTES, CONNECTIONS_MAX, REVIEW_MAX_BYTES } from '../../../src/modes/webhook/server.ts';
+import { BODIES_MAX_BYTES, REVIEW_MAX_BYTES, WEBHOOK_CONNECTIONS_MAX } from '../../../src/modes/webhook/server.ts';
 import { eventually, freePort, ringfence, start } from '../../commands/cli/fence-process.ts';
 import { createAuthority } from '../../lab/certificates.ts';
 import { containing, matches } from '../../matches.ts';
@@ -111,7 +111,7 @@ t.test('bad requests and bounds', async (t) => {
 t.test('idle connections shut out no review', async (t) => {
   const idle: Socket[] = [];
   t.teardown(() => idle.forEach((socket) => void socket.destroy()));
-  while (idle.length < CONNECTIONS_MAX) idle.push((await dial(port)).socket);
+  while (idle.length < WEBHOOK_CONNECTIONS_MAX) idle.push((await dial(port)).socket);
   matches(t, await post(REVIEW), PATCHED);
 });
 

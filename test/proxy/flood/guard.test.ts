@@ -7,8 +7,8 @@ import { COUNTER_BYTES, createCounters, readCounters } from '../../../src/core/p
 import type { Stage } from '../../../src/core/policy/stage.ts';
 import type { FenceRules, Rejection } from '../../../src/proxy/contract.ts';
 import { INSTRUCTION_BYTES } from '../../../src/proxy/flood/bpf.ts';
-import { BURST_MIN, BURST_MS, FloodGuard, TICK_MS } from '../../../src/proxy/flood/guard.ts';
-import { LISTED_REJECTIONS, QUIET_MS, SCATTERED_ADDRESSES } from '../../../src/proxy/flood/meter.ts';
+import { BURST_MIN, BURST_MS, FloodGuard, RATE_CHECK_INTERVAL_MS } from '../../../src/proxy/flood/guard.ts';
+import { FLOOD_QUIET_MS, LISTED_REJECTIONS, SCATTERED_ADDRESSES } from '../../../src/proxy/flood/meter.ts';
 import { createTimerQueue } from '../../../src/proxy/timers.ts';
 import { SO_ATTACH_FILTER, SO_DETACH_FILTER, SystemError } from '../../../src/proxy/transparent/syscalls.ts';
 import { matches } from '../../matches.ts';
@@ -18,7 +18,7 @@ const SOCKETS = [5, 6];
 const LIMIT = 1_000;
 const FLOOD = 10 * LIMIT;
 /** What the filter takes of a flood's first LOOK_MS. */
-const AFTER_BURST = (FLOOD * TICK_MS) / 1_000 - BURST_MIN;
+const AFTER_BURST = (FLOOD * RATE_CHECK_INTERVAL_MS) / 1_000 - BURST_MIN;
 const OWN = Buffer.from('own');
 const WHERE = { direction: 'inbound', transport: 'native', kind: 'packet' } as const;
 
@@ -93,12 +93,12 @@ function harness({ first = rules('enforce'), limit = LIMIT, largest = Number.POS
     /** Packets of unknown peers for a while: the filter takes them while it is there, otherwise they are rejected. */
     run(ms: number, perSecond: number) {
       for (const endMs = nowMs + ms; nowMs < endMs; ) {
-        for (let i = 0; i < (perSecond * TICK_MS) / 1_000; i++) {
+        for (let i = 0; i < (perSecond * RATE_CHECK_INTERVAL_MS) / 1_000; i++) {
           const fd = SOCKETS[i % 2] as number;
           if (filters.has(fd)) drops.set(fd, ((drops.get(fd) as number) + 1) % 2 ** 32);
           else rejectForeign();
         }
-        nowMs += TICK_MS;
+        nowMs += RATE_CHECK_INTERVAL_MS;
         timers.run(nowMs);
       }
     },
@@ -142,12 +142,12 @@ t.test('on by the rate, off once it is quiet, and every drop counted', async (t)
   const { run, filters, log, active, dropped } = harness();
   run(10_000, LIMIT - 100);
   t.equal(filters.size, 0);
-  run(TICK_MS, FLOOD);
+  run(RATE_CHECK_INTERVAL_MS, FLOOD);
   t.strictSame([...filters.keys()], SOCKETS, 'on every socket');
   t.ok(active());
   run(60_000, FLOOD);
   t.strictSame(log, ['flood_guard_on'], 'said once');
-  run(QUIET_MS + TICK_MS, 0);
+  run(FLOOD_QUIET_MS + RATE_CHECK_INTERVAL_MS, 0);
   t.equal(filters.size, 0);
   t.notOk(active());
   t.strictSame(log, ['flood_guard_on', 'flood_guard_off']);
@@ -189,7 +189,7 @@ t.test('what was queued before the filter gets it too, until the queue was empty
   t.strictSame([has(5), has(5, true), has(5), has(6)], [true, true, false, true]);
   guard.droppedFromBacklog();
   matches(t, dropped(), { kernel_filter: 1 });
-  run(TICK_MS, FLOOD);
+  run(RATE_CHECK_INTERVAL_MS, FLOOD);
   guard.takeRules(rules('observe'));
   t.strictSame([active(), has(5), has(6)], [false, false, false], 'not at observe');
 });
@@ -197,7 +197,7 @@ t.test('what was queued before the filter gets it too, until the queue was empty
 t.test('in a scattered flood only admitted addresses may send without a label', async (t) => {
   const listed = (...dns: string[]) => rules('accept', { byListing: true, dns });
   const { run, guard, bare, letsIn, active } = harness({ first: listed('10.0.0.1') });
-  run(TICK_MS, FLOOD);
+  run(RATE_CHECK_INTERVAL_MS, FLOOD);
   t.ok(letsIn('bare', '10.0.0.2'));
   for (let i = 0; i <= SCATTERED_ADDRESSES; i++) bare(`10.1.0.${i}`, 1);
   t.notOk(letsIn('bare', '10.0.0.2'), 'at once');
@@ -207,9 +207,9 @@ t.test('in a scattered flood only admitted addresses may send without a label', 
   guard.takeRules(listed('10.0.0.1', '10.0.0.2'));
   t.ok(letsIn('bare', '10.0.0.2'), 'a new member may, once it is listed');
   t.notOk(letsIn('bare', '10.0.0.3'));
-  run(QUIET_MS + TICK_MS, 0);
+  run(FLOOD_QUIET_MS + RATE_CHECK_INTERVAL_MS, 0);
   t.notOk(active());
-  run(TICK_MS, FLOOD);
+  run(RATE_CHECK_INTERVAL_MS, FLOOD);
   t.ok(active() && letsIn('bare', '10.0.0.3'), 'the next flood is judged anew');
 });
 
@@ -218,7 +218,7 @@ t.test('what a full buffer lost is told apart', async (t) => {
   overflow(100);
   run(1_000, 0);
   matches(t, dropped(), { kernel_filter: 0, socket_overflow: 100 }, 'without a filter it is all that');
-  run(TICK_MS, FLOOD);
+  run(RATE_CHECK_INTERVAL_MS, FLOOD);
   overflow(30);
   run(1_000, FLOOD);
   matches(t, dropped(), { kernel_filter: FLOOD + AFTER_BURST, socket_overflow: 130 });
@@ -226,10 +226,10 @@ t.test('what a full buffer lost is told apart', async (t) => {
 
 t.test('a flood goes on, whatever overflows elsewhere in the namespace', async (t) => {
   const { run, overflowElsewhere, log, dropped } = harness();
-  run(TICK_MS, FLOOD);
+  run(RATE_CHECK_INTERVAL_MS, FLOOD);
   for (let i = 0; i < 200; i++) {
     overflowElsewhere(FLOOD);
-    run(TICK_MS, FLOOD);
+    run(RATE_CHECK_INTERVAL_MS, FLOOD);
   }
   t.strictSame(log, ['flood_guard_on']);
   t.equal(dropped()['socket_overflow'], FLOOD * 20, 'though it cannot be told apart');
@@ -237,7 +237,7 @@ t.test('a flood goes on, whatever overflows elsewhere in the namespace', async (
 
 t.test('new rules are followed before takeRules returns', async (t) => {
   const { run, guard, filters, log, letsIn, active } = harness();
-  run(TICK_MS, FLOOD);
+  run(RATE_CHECK_INTERVAL_MS, FLOOD);
   t.notOk(letsIn('bare', '10.0.0.1'), 'at enforce nothing bare passes');
   t.ok(letsIn('\xf4\x03ownbody', '10.0.0.1'));
   const cidrs = [parseCidr('10.0.0.0/8') as NonNullable<ReturnType<typeof parseCidr>>];
@@ -249,7 +249,7 @@ t.test('new rules are followed before takeRules returns', async (t) => {
   t.notOk(letsIn('\xf4\x05otherbody', '10.0.0.1'));
   guard.takeRules(rules('accept', {}, true));
   t.equal(filters.size, 0, 'while the stage is not known everything waits');
-  run(TICK_MS, FLOOD);
+  run(RATE_CHECK_INTERVAL_MS, FLOOD);
   guard.takeRules(rules('observe'));
   t.equal(filters.size, 0);
   t.notOk(active());
@@ -260,7 +260,7 @@ t.test('where DNS may name anybody, who floods is dropped by address, until it i
   const { run, guard, bare, letsIn } = harness({ first: rules('accept', { byListing: true }) });
   bare('10.0.0.1', LISTED_REJECTIONS);
   bare('10.0.0.2', 1);
-  run(TICK_MS, FLOOD);
+  run(RATE_CHECK_INTERVAL_MS, FLOOD);
   t.notOk(letsIn('bare', '10.0.0.1'));
   t.ok(letsIn('bare', '10.0.0.2'));
   bare('10.0.0.3', LISTED_REJECTIONS);
@@ -275,14 +275,14 @@ t.test('what the kernel refuses', async (t) => {
   const dns = Array.from({ length: 200 }, (_, i) => `10.0.2.${i}`);
   const small = harness({ first: rules('accept', { byListing: true, dns }), largest: 60 });
   for (let i = 0; i < 200; i++) small.bare(`10.0.1.${i}`, LISTED_REJECTIONS);
-  small.run(TICK_MS, FLOOD);
+  small.run(RATE_CHECK_INTERVAL_MS, FLOOD);
   t.notOk(small.letsIn('\xf4\x05otherbody', '10.0.0.1'), 'a smaller filter is better than none');
   t.ok(small.letsIn('bare', '10.0.1.1'));
   small.bare('10.0.3.1', LISTED_REJECTIONS);
-  small.run(10 * TICK_MS, FLOOD);
+  small.run(10 * RATE_CHECK_INTERVAL_MS, FLOOD);
   t.strictSame(small.log, ['flood_filter', 'flood_guard_on'], 'it says once that the addresses did not fit');
   const none = harness({ largest: 0 });
-  none.run(10 * TICK_MS, FLOOD);
+  none.run(10 * RATE_CHECK_INTERVAL_MS, FLOOD);
   t.equal(none.filters.size, 0);
   t.strictSame(none.log, ['flood_filter'], 'it says so once, though it is asked at every look');
   t.notOk(none.active());
@@ -293,11 +293,11 @@ t.test('what the kernel refuses', async (t) => {
 
 t.test('a filter that the kernel refuses later leaves none, and the guard says that it is off', async (t) => {
   const guarded = harness({ first: rules('accept', { byListing: true }) });
-  guarded.run(TICK_MS, FLOOD);
+  guarded.run(RATE_CHECK_INTERVAL_MS, FLOOD);
   t.ok(guarded.active());
   guarded.refuseAll();
   guarded.bare('192.0.2.1', LISTED_REJECTIONS);
-  guarded.run(10 * TICK_MS, LIMIT / 2);
+  guarded.run(10 * RATE_CHECK_INTERVAL_MS, LIMIT / 2);
   t.equal(guarded.filters.size, 0);
   t.notOk(guarded.active(), 'as the status says');
   t.strictSame(guarded.log, ['flood_guard_on', 'flood_filter', 'flood_guard_off']);
@@ -305,7 +305,7 @@ t.test('a filter that the kernel refuses later leaves none, and the guard says t
 
 t.test('back at observe, where everything passes, nothing is dropped any more', async (t) => {
   const { run, guard, filters, active, letsIn } = harness();
-  run(TICK_MS, FLOOD);
+  run(RATE_CHECK_INTERVAL_MS, FLOOD);
   t.notOk(letsIn('\xf4\x05otherbody', '10.0.0.1'));
   guard.takeRules(rules('observe'));
   t.ok(letsIn('\xf4\x05otherbody', '10.0.0.1'));
@@ -319,14 +319,14 @@ t.test(
     const { run, timers, active, guard, nowMs } = harness();
     const dueMs = () => (timers.nextMs() ?? 0) - nowMs();
     run(3_600_000, 0);
-    t.ok(dueMs() > TICK_MS, `${dueMs()} ms to the next look`);
-    run(TICK_MS, FLOOD);
+    t.ok(dueMs() > RATE_CHECK_INTERVAL_MS, `${dueMs()} ms to the next look`);
+    run(RATE_CHECK_INTERVAL_MS, FLOOD);
     t.ok(active());
-    run(QUIET_MS + 2 * TICK_MS, 0);
-    t.ok(dueMs() > TICK_MS, 'calm again');
+    run(FLOOD_QUIET_MS + 2 * RATE_CHECK_INTERVAL_MS, 0);
+    t.ok(dueMs() > RATE_CHECK_INTERVAL_MS, 'calm again');
     guard.stop();
     t.equal(timers.nextMs(), undefined, 'no timer stays');
-    run(TICK_MS, LIMIT / 2);
+    run(RATE_CHECK_INTERVAL_MS, LIMIT / 2);
     t.equal(timers.nextMs(), undefined, 'nor comes one of a rejection afterwards');
   },
 );
@@ -336,14 +336,14 @@ t.test('turned off, and stopped', async (t) => {
   off.run(10_000, FLOOD);
   t.equal(off.filters.size, 0);
   const { run, guard, filters, timers, active, dropped, overflow } = harness();
-  run(TICK_MS, FLOOD);
-  run(TICK_MS, FLOOD);
+  run(RATE_CHECK_INTERVAL_MS, FLOOD);
+  run(RATE_CHECK_INTERVAL_MS, FLOOD);
   overflow(3);
   guard.stop();
   t.equal(filters.size, 0);
   t.notOk(active());
   t.equal(timers.nextMs(), undefined, 'no timer stays');
-  matches(t, dropped(), { kernel_filter: (FLOOD * TICK_MS) / 1_000 + AFTER_BURST, socket_overflow: 3 });
+  matches(t, dropped(), { kernel_filter: (FLOOD * RATE_CHECK_INTERVAL_MS) / 1_000 + AFTER_BURST, socket_overflow: 3 });
   guard.stop();
 });
 
@@ -356,6 +356,6 @@ t.test('what says nothing about an unlabelled flooder', async (t) => {
     guard.rejected({ ...one, kind: 'stream' });
     guard.rejected({ ...one, wouldRejectAt: 'accept' });
   }
-  run(TICK_MS, FLOOD);
+  run(RATE_CHECK_INTERVAL_MS, FLOOD);
   t.ok(letsIn('bare', '10.0.0.1'));
 });

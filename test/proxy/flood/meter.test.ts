@@ -1,12 +1,12 @@
 /** When a flood is on, and which addresses are on the list of its sources. */
 import t from 'tap';
 import {
+  FLOOD_QUIET_MS,
   FloodMeter,
   FloodSources,
   FORGIVEN_MS,
   LISTED_REJECTIONS,
   QUIET_MAX_MS,
-  QUIET_MS,
   SCATTERED_ADDRESSES,
   SCATTERED_REJECTIONS,
   WINDOW_MS,
@@ -46,8 +46,8 @@ t.test('on from the limit, at the first look; off after a quiet while', async (t
   t.equal(meter.perSecond, LIMIT);
   run(60_000, LIMIT / 2);
   t.strictSame(changes, ['on 10250'], 'half of the limit keeps it on');
-  run(QUIET_MS, LIMIT / 2 - 4);
-  t.strictSame(changes, ['on 10250', `off ${70_250 + QUIET_MS}`]);
+  run(FLOOD_QUIET_MS, LIMIT / 2 - 4);
+  t.strictSame(changes, ['on 10250', `off ${70_250 + FLOOD_QUIET_MS}`]);
   t.equal(meter.active, false);
 });
 
@@ -55,12 +55,12 @@ t.test('waves do not make it flap', async (t) => {
   const { run, changes } = harness();
   for (let wave = 0; wave < 20; wave++) {
     run(1_000, LIMIT * 10);
-    run(QUIET_MS - 1_000, 0);
+    run(FLOOD_QUIET_MS - 1_000, 0);
   }
   t.equal(changes.length, 1, 'pauses that are shorter than the quiet while are part of the flood');
   for (let wave = 0; wave < 20; wave++) {
     run(1_000, LIMIT * 10);
-    run(QUIET_MS + 1_000, 0);
+    run(FLOOD_QUIET_MS + 1_000, 0);
   }
   t.ok(changes.length <= 5, `longer ones end it, later each time: ${changes.join(', ')}`);
   run(QUIET_MAX_MS, 0);
@@ -68,7 +68,7 @@ t.test('waves do not make it flap', async (t) => {
   const after = changes.length;
   run(2 * QUIET_MAX_MS, 0);
   run(LOOK_MS, LIMIT);
-  run(QUIET_MS, 0);
+  run(FLOOD_QUIET_MS, 0);
   t.equal(changes.length, after + 2, 'and a flood long after that is a new one');
 });
 

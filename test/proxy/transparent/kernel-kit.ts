@@ -8,7 +8,7 @@ import { POD_LAYOUT } from '../../../src/proxy/transparent/kernel/layout.ts';
 import { sockaddr } from '../../../src/proxy/transparent/sockaddr.ts';
 import type { Syscalls } from '../../../src/proxy/transparent/syscalls.ts';
 import { createDatagramBatches, type DatagramBatches } from '../../../src/proxy/transparent/udp/batch.ts';
-import type { Flow } from '../../../src/proxy/transparent/udp/flows.ts';
+import type { DatagramFlow } from '../../../src/proxy/transparent/udp/flows.ts';
 import { PacketPath } from '../../../src/proxy/transparent/udp/packets.ts';
 
 export interface Place {
@@ -126,7 +126,7 @@ export function createKernelKit(more: Partial<Syscalls> = {}): KernelKit {
 
 /** One datagram that the transparent path sent, before its headers. */
 export interface SentPacket {
-  readonly flow: Flow;
+  readonly flow: DatagramFlow;
   readonly bytes: Buffer;
 }
 
@@ -187,7 +187,7 @@ export function createPacketPathKit(
 }
 
 /** Where a flow comes from and where it goes, as text, with the ports. */
-export function endsOf(flow: Flow): { readonly from: string; readonly to: string } {
+export function endsOf(flow: DatagramFlow): { readonly from: string; readonly to: string } {
   const from = flow.inbound ? flow.remote : flow.own;
   return { from: `${from.address} ${from.port}`, to: `${flow.to.address} ${flow.to.port}` };
 }

@@ -6,9 +6,9 @@ import t from 'tap';
 import { denyWrite } from '../../../src/report/admin/auth.ts';
 import { json, REPORT_PATH } from '../../../src/report/admin/http.ts';
 import {
+  ADMIN_CONNECTIONS_MAX,
   AdminStartError,
   BODY_MAX_BYTES,
-  CONNECTIONS_MAX,
   QUESTIONS_MAX,
   startAdmin,
 } from '../../../src/report/admin/server.ts';
@@ -136,7 +136,7 @@ async function sit(port: number, client: number): Promise<Socket> {
 t.test('idle connections from many addresses do not shut out a probe', MANY_ADDRESSES, async (t) => {
   const { port, url } = await start(t);
   const idle: Socket[] = [];
-  while (idle.length < CONNECTIONS_MAX) idle.push(await sit(port, idle.length));
+  while (idle.length < ADMIN_CONNECTIONS_MAX) idle.push(await sit(port, idle.length));
   t.equal((await fetch(`${url}/healthz`)).status, 200);
   await until('the oldest connection is closed', () => idle[0]?.destroyed === true);
   t.equal(idle[0]?.bytesRead, 0, 'it was evicted, and got no 408');

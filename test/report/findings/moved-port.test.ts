@@ -1,10 +1,10 @@
 /** How the status and the GossipRing report an app that gossips on another port than its pod declares. */
 import t from 'tap';
-import type { OtherPorts } from '../../../src/control/telemetry/gateway-state.ts';
+import type { OpenPodPorts } from '../../../src/control/telemetry/gateway-state.ts';
 import { matches } from '../../matches.ts';
 import { idleFence, objectOf, overNodes, overviewAt, RING } from './scenes.ts';
 
-async function reportsOf(otherPorts: OtherPorts) {
+async function reportsOf(otherPorts: OpenPodPorts) {
   const { gateways, nodes } = await overNodes([idleFence('observe')], { otherPorts });
   const overviews = await Promise.all(gateways.map(overviewAt));
   return { verdict: overviews[0]?.verdict, object: objectOf(nodes.map((node) => ({ ...node, isIdle: true }))) };

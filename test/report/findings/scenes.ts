@@ -1,7 +1,7 @@
 /** Rings with chosen troubles, at a sidecar or over several nodes. Gateways and leader are the real ones, and speak JSON with each other. */
 import { readiness } from '../../../src/control/adoption/readiness/readiness.ts';
 import type { FenceState } from '../../../src/control/fence/state.ts';
-import type { ClusterRing, OtherPorts } from '../../../src/control/telemetry/gateway-state.ts';
+import type { ClusterRing, OpenPodPorts } from '../../../src/control/telemetry/gateway-state.ts';
 import type { Stage } from '../../../src/core/policy/stage.ts';
 import { clusterRingOf } from '../../../src/modes/leader/coordination.ts';
 import { Follower } from '../../../src/modes/leader/follower.ts';
@@ -113,7 +113,7 @@ export async function overNodes(
     hasSilentNode = false,
     isDoubted = false,
     others = [] as readonly RingStatus[],
-    otherPorts = undefined as OtherPorts | undefined,
+    otherPorts = undefined as OpenPodPorts | undefined,
   } = {},
 ) {
   let rings: readonly ClusterRing[] = [];

@@ -6,7 +6,7 @@ import type { PeerRecord } from '../../../src/core/gossip/peers.ts';
 import type { SealedPeer } from '../../../src/core/gossip/seals.ts';
 import { createAdmission, NO_ADMISSION_RULES } from '../../../src/core/policy/admission.ts';
 import { DROP_REASONS, frameCells, type TrafficClass } from '../../../src/core/policy/counters.ts';
-import { createSnapshot, decide, type Facts } from '../../../src/core/policy/decide.ts';
+import { createSnapshot, decide, type FrameFacts } from '../../../src/core/policy/decide.ts';
 import { REJECT_REASONS } from '../../../src/core/policy/reason.ts';
 import type { FenceConfig } from '../../../src/inputs/config/resolve.ts';
 import { FINDING_METRIC } from '../../../src/report/metrics/finding-metric.ts';
@@ -215,7 +215,7 @@ t.test('what counted is shown, expected or not', async (t) => {
     shield: true,
   });
   const where: TrafficClass = { direction: 'inbound', transport: 'native', kind: 'packet' };
-  const frame = (facts: Facts, admitted: boolean) =>
+  const frame = (facts: FrameFacts, admitted: boolean) =>
     counters.counted(
       frameCells(
         { ...where, ...facts },

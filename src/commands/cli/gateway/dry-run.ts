@@ -36,7 +36,7 @@ export interface DryRunFlags {
  * Rejects with a CliError: exit code 78 if `file` is not a gateway's configuration, or 1 if the API server does not
  * respond.
  */
-export async function dryRun(file: string, flags: DryRunFlags): Promise<number> {
+export async function dryRunGateway(file: string, flags: DryRunFlags): Promise<number> {
   const gateway = readGatewayFile(file);
   const pods = await readPods(openApi(file, gateway), gateway);
   const { node } = flags;

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { SYSTEM_CLOCK } from '../../../base/process/clock.ts';
 import { CliError, EXIT, oneLine } from '../../../base/process/exit.ts';
 import { limitHeapGrowth } from '../../../base/process/heap.ts';
-import { type Signals, takeSignals } from '../../../base/process/signals.ts';
+import { type ProcessSignals, takeSignals } from '../../../base/process/signals.ts';
 import { VERSION } from '../../../base/process/version.ts';
 import { createLog, type Log, type LogOptions } from '../../../control/telemetry/log/log.ts';
 import { formatEndpoint } from '../../../core/protocol/address.ts';
@@ -93,7 +93,7 @@ async function open(options: WebhookOptions): Promise<Webhook> {
  * After the first signal, keeps serving requests for DRAIN_MS and then stops. A second signal stops the webhook
  * immediately.
  */
-async function untilSignalled(webhook: Webhook, signals: Signals, log: Log): Promise<number> {
+async function untilSignalled(webhook: Webhook, signals: ProcessSignals, log: Log): Promise<number> {
   const signal = await signals.next();
   webhook.drain();
   log.info({ signal }, `${signal}: serving admission requests for another ${DRAIN_MS / 1_000} s before stopping`);

@@ -8,7 +8,7 @@ import { type CheckStep, stagesOf } from './checked-step.ts';
 import { listReasons } from './reasons.ts';
 
 /** Rejects with a CliError if the change to `stage` would be refused. */
-export async function dryRun(stage: Stage, check: CheckStep): Promise<number> {
+export async function dryRunStage(stage: Stage, check: CheckStep): Promise<number> {
   const checked = await check(stage);
   const { reasons } = checked;
   if (reasons.length > 0) {

@@ -86,19 +86,19 @@ export async function fleetOf(flags: FleetFlags): Promise<FleetRing> {
   const rings = fences.map(({ cluster }) => cluster);
   if (first === undefined && ring !== undefined) throw noSuchRing(ring, rings);
   if (first === undefined) throw new CliError(EXIT.failure, [oneLine(`ringfence: no fence named ${only}`)]);
-  if (meant.some((fence) => keyOf(fence) !== keyOf(first))) {
+  if (meant.some((fence) => requestKeyOf(fence) !== requestKeyOf(first))) {
     const names = [...new Set(rings)].join(', ');
     throw new CliError(EXIT.failure, [
       oneLine(`ringfence: this process has several rings; choose one with --ring: ${names}`),
     ]);
   }
-  const localMembers = new Set(fences.filter((fence) => keyOf(fence) === keyOf(first)).map(memberNameOf));
+  const localMembers = new Set(fences.filter((fence) => requestKeyOf(fence) === requestKeyOf(first)).map(memberNameOf));
   const source = { admin, fence: first.name, localMembers };
   const { adoption, ...listing } = await membersAt(flags, source);
   return {
     ...source,
     ...listing,
-    label: keyOf(first),
+    label: requestKeyOf(first),
     ring: first.cluster,
     gateways: gatewaysOf(admin, adoption, first.cluster),
   };
@@ -165,7 +165,7 @@ function unlistedMemberAt(address: string): FleetMember {
  * Returns the key that identifies a fence's ring in a stage request. Older Ringfence releases use the cluster label as
  * the key. Throws a CliError if the response does not identify the ring.
  */
-export function keyOf(fence: BriefFence): string {
+export function requestKeyOf(fence: BriefFence): string {
   const evidence = evidenceOf(fence, ['ringKey', 'label']);
   if (evidence === undefined) throw invalidAdoption();
   return evidence.ringKey ?? evidence.label;

@@ -72,8 +72,8 @@ export function rowsOf(answer: StageReply | undefined): readonly FenceResult[] {
  * the kubectl plugin parses.
  */
 export function finish(said: readonly ResultLine[], head: string, there: Text, remarks: readonly Block[] = []): number {
-  print([...linesOf(said, true).map((line) => paragraph('', line, 4)), ...remarks]);
-  const failed = linesOf(said, false);
+  print([...resultLines(said, true).map((line) => paragraph('', line, 4)), ...remarks]);
+  const failed = resultLines(said, false);
   if (failed.length === 0) return EXIT.ok;
   throw new Refusal([
     ...failed.map((line) => paragraph(toned('bad', `${head}  `), line)),
@@ -81,7 +81,7 @@ export function finish(said: readonly ResultLine[], head: string, there: Text, r
   ]);
 }
 
-export function linesOf(said: readonly ResultLine[], isOk: boolean): readonly string[] {
+export function resultLines(said: readonly ResultLine[], isOk: boolean): readonly string[] {
   return said.filter((row) => row.isOk === isOk).map(({ text }) => oneLine(text));
 }
 

@@ -16,8 +16,8 @@ import {
   type Criteria,
   type FleetReplies,
   finish,
-  linesOf,
   type ResultLine,
+  resultLines,
   rowsOf,
   type StageReply,
   sayMember,
@@ -152,7 +152,7 @@ export async function checkFleet(stage: Stage, flags: FleetFlags, timeMs: number
       ...restartWarnings(moved),
     ]);
   };
-  return { fences, reasons: linesOf(results, false), refusal: refusalOf(stage, results, there), take };
+  return { fences, reasons: resultLines(results, false), refusal: refusalOf(stage, results, there), take };
 }
 
 /**
@@ -191,7 +191,7 @@ async function changeNewcomers(
 }
 
 function refusalOf(stage: string, results: readonly ResultLine[], there: Text): Refusal | undefined {
-  const refusals = linesOf(results, false);
+  const refusals = resultLines(results, false);
   if (refusals.length === 0) return undefined;
   const haveAllAnswered = results.every(({ isOk, isRefusedStep }) => isOk || isRefusedStep);
   return new Refusal([

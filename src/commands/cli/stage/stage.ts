@@ -14,9 +14,9 @@ import { AdminRefusal, callAdmin, noSuchFence, noSuchRing } from '../client/admi
 import { askBriefAdoption, invalidAdoption } from '../client/adoption.ts';
 import { readFenceResults } from '../client/stage-results.ts';
 import { type CheckedStep, type CheckStep, isStarting } from './checked-step.ts';
-import { dryRun } from './dry-run.ts';
+import { dryRunStage } from './dry-run.ts';
 import { checkFleet, openFleet, stepFleet } from './fleet.ts';
-import { keyOf } from './fleet-members.ts';
+import { requestKeyOf } from './fleet-members.ts';
 import { effectsOfChange, reasonsForRefusal } from './objections.ts';
 import { remark, restartWarnings } from './remark.ts';
 import { sayRing } from './ring.ts';
@@ -47,7 +47,7 @@ export async function setStage(name: string, flags: StageFlags): Promise<number>
   }
   const check: CheckStep = (step) => (flags.fleet === true ? checkFleet(step, flags) : checkHere(step, flags));
   if (flags.wait !== undefined) return waitForStage(stage, { check, timeoutMs: waitMs(flags) });
-  if (flags.dryRun === true) return dryRun(stage, check);
+  if (flags.dryRun === true) return dryRunStage(stage, check);
   if (flags.fleet !== true) return stepHere(stage, flags);
   return stage === 'observe' && flags.force === true ? openFleet(flags) : stepFleet(stage, flags);
 }
@@ -122,7 +122,7 @@ async function ringKeyAt({ admin, token, ring, fence }: StageFlags): Promise<str
       fences.map(({ name }) => name),
     );
   if (found === undefined) throw new CliError(EXIT.failure, ['ringfence: this process has no fence yet']);
-  if (others.every(({ cluster }) => cluster === found.cluster)) return keyOf(found);
+  if (others.every(({ cluster }) => cluster === found.cluster)) return requestKeyOf(found);
   const names = [...new Set(rings)].join(', ');
   throw new CliError(EXIT.failure, [
     oneLine(`ringfence: this process has several rings; choose one with --ring: ${names}`),

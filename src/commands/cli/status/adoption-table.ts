@@ -8,7 +8,7 @@ import type { AdoptionFence, AdoptionMember, AdoptionProbeLeg } from '../../../c
 import { formatEndpoint } from '../../../core/protocol/address.ts';
 import { isPodsSource } from '../../../report/findings/released.ts';
 import { belongsText } from '../client/overview.ts';
-import { NAME_MAX_CHARS } from './findings.ts';
+import { NAME_SHOWN_MAX_CHARS } from './findings.ts';
 
 /** If a fence last responded longer ago than this, the output shows the age of that response. */
 const FENCE_FRESH_MS = 5_000;
@@ -35,7 +35,7 @@ function rowOf(member: AdoptionMember, atMs: number, listedState: string): reado
     return ['-', endpoint, 'idle', '-', stage, '-', '-', '-', 'Nothing listens on its gossip port.'];
   }
   return [
-    clipped(oneLine(name ?? '-'), NAME_MAX_CHARS),
+    clipped(oneLine(name ?? '-'), NAME_SHOWN_MAX_CHARS),
     endpoint,
     toned(state === 'alive' ? undefined : 'warn', state ?? (inDns ? listedState : '-')),
     belongsText(belongs ?? '-'),

@@ -7,7 +7,7 @@ import { oneLine } from '../../../base/process/exit.ts';
 import { type Block, field } from '../../../base/terminal/layout.ts';
 import { count, type Text, type Tone, toned } from '../../../base/terminal/text.ts';
 import type { AdoptionStep } from '../../../control/api/adoption.ts';
-import type { LabelFallback, SourceStatus } from '../../../control/api/peer-parts.ts';
+import type { LabelFallback, ReportedSource } from '../../../control/api/peer-parts.ts';
 import { UNREADABLE } from '../../../control/api/read.ts';
 import type { AdoptionStatus, FenceStatus } from '../../../control/api/status.ts';
 import type { RingOverview, Verdict } from '../../../report/admin/overview/model.ts';
@@ -196,7 +196,7 @@ function fallbackLine(peer: LabelFallback): Block {
   );
 }
 
-function sourceLine(source: SourceStatus): Block {
+function sourceLine(source: ReportedSource): Block {
   const { name, lastSuccess, problem, addresses } = source;
   const head = isPodsSource(source) ? 'API server' : 'DNS';
   const when = lastSuccess === null ? 'no successful lookup yet' : `last updated ${lastSuccess}`;

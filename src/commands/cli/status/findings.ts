@@ -44,7 +44,7 @@ export function firstOf(
  * The maximum displayed length of a member's name, so that it fits on one line. A pod's name with dskit's suffix is
  * shorter.
  */
-export const NAME_MAX_CHARS = 78;
+export const NAME_SHOWN_MAX_CHARS = 78;
 const NAMES_MAX = 3;
 
 /** Formats a list as "a, b, c and 4 more". */

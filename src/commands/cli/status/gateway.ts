@@ -26,7 +26,7 @@ import { findingsAt, findingText, problemsBesidePods } from '../client/findings.
 import { type Choice, chosenRings, chosenVerdict } from '../client/overview.ts';
 import { signalFields } from '../client/signals.ts';
 import { belongingLines, firstOf, namesText, readinessTone, waitSuffix } from './findings.ts';
-import { stepLines } from './ring-summary.ts';
+import { remedyStepLines } from './ring-summary.ts';
 
 /** The maximum number of lines in a list of pods. The rest are only counted, and --json has all of them. */
 const POD_LINES = { max: 12, flag: '--json' };
@@ -153,7 +153,7 @@ const SPLIT_ADVICE =
 
 function toDoLines(judged: RingOverview | undefined): readonly Block[] {
   if (!judged?.merge?.certain) return [line('to do', SPLIT_ADVICE)];
-  return [line('to do', `${judged.merge.remedy.head}.`), ...stepLines(judged.merge)];
+  return [line('to do', `${judged.merge.remedy.head}.`), ...remedyStepLines(judged.merge)];
 }
 
 function line(head: Text, text: Text): Block {

@@ -195,7 +195,7 @@ function obstacleLines({ against }: NextStep, flags: string): Block[] {
   return bounded(lines, against.total, flags);
 }
 
-export function stepLines({ remedy }: Pick<Merge, 'remedy'>): Block[] {
+export function remedyStepLines({ remedy }: Pick<Merge, 'remedy'>): Block[] {
   const indent = ' '.repeat(NAME_WIDTH + 3);
   return remedy.steps.flatMap(({ text, code }, i) => [
     paragraph(`${indent}${i + 1}. `, text),
@@ -208,7 +208,7 @@ export function stepLines({ remedy }: Pick<Merge, 'remedy'>): Block[] {
  * mentioned only if something blocks it.
  */
 function remedyLines({ ring: { ladder }, detailFlags }: ShownRing, { remedy }: Merge): Block[] {
-  const lines = [line('next', [toned('strong', `${remedy.head}.`), ` ${remedy.text}`]), ...stepLines({ remedy })];
+  const lines = [line('next', [toned('strong', `${remedy.head}.`), ` ${remedy.text}`]), ...remedyStepLines({ remedy })];
   const { next, advice } = ladder;
   if (next === null) return lines;
   return [

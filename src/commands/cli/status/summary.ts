@@ -14,7 +14,7 @@ import { findingsAt, findingText } from '../client/findings.ts';
 import { handoverCell } from '../client/handover.ts';
 import { belongsText, shortOf } from '../client/overview.ts';
 import { signalCell } from '../client/signals.ts';
-import { firstOf, NAME_MAX_CHARS, namesText, readinessTone } from './findings.ts';
+import { firstOf, NAME_SHOWN_MAX_CHARS, namesText, readinessTone } from './findings.ts';
 import { READINESS, ringLines, type ShownRing } from './ring-summary.ts';
 
 /** The maximum number of rings that get a paragraph. The others have only a row in the table. */
@@ -120,7 +120,7 @@ function memberTable({ members }: RingOverview, rowsMax: number): Block[] {
 function memberRow(member: MemberRow): Text[] {
   const { name, state, belongs } = member;
   return [
-    clipped(name, NAME_MAX_CHARS),
+    clipped(name, NAME_SHOWN_MAX_CHARS),
     formatEndpoint(member),
     toned(state === 'alive' ? undefined : 'warn', state),
     belongsText(belongs),

@@ -17,7 +17,7 @@ import type { Update } from '../client/events.ts';
 import { findingsAt } from '../client/findings.ts';
 import { aliveMembersText, belongsText, headOf, sentenceOf } from '../client/overview.ts';
 import { signalsOf, signalTexts, type WithSignals } from '../client/signals.ts';
-import { awayText, podText, rejectionText, whoText } from './lists.ts';
+import { awayText, obstacleSubject, podText, rejectionText } from './lists.ts';
 
 export async function printChanges(
   source: AsyncIterable<Update>,
@@ -112,7 +112,7 @@ function ringFacts(ring: RingOverview): Fact[] {
     ...[...findingsAt(ring, 'problem'), ...findingsAt(ring, 'warning')].map(findingFact),
     { key: 'stage', text: [`stage ${ladder.stage}. `, headOf(ladder.advice)] },
     ...(ladder.next?.against.rows ?? []).map((one) => {
-      const text = `blocks ${ladder.next?.to}: ${whoText(one) || 'the ring'}: ${one.text}`;
+      const text = `blocks ${ladder.next?.to}: ${obstacleSubject(one) || 'the ring'}: ${one.text}`;
       return {
         key: `against ${ladder.next?.to} ${one.key ?? withoutFigures(text)}`,
         text,

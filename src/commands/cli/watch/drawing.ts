@@ -3,7 +3,11 @@
 import { count, type Text, toned } from '../../../base/terminal/text.ts';
 import type { RingOverview } from '../../../report/admin/overview/model.ts';
 
-export const MARKS = { foreign: toned('bad', 'X'), unknown: toned('warn', '?'), own: toned('good', 'o') } as const;
+export const MEMBER_SYMBOLS = {
+  foreign: toned('bad', 'X'),
+  unknown: toned('warn', '?'),
+  own: toned('good', 'o'),
+} as const;
 
 /** Each letter is a position for a member, clockwise from the top. */
 const CIRCLE = [
@@ -39,6 +43,8 @@ function marksOf(living: RingOverview['living']): Text[] {
   const kinds = (['foreign', 'unknown', 'own'] as const).toSorted((a, b) => living[a] - living[b]);
   const membersPerSeat = Math.max(1, living.total / SEATS);
   return kinds
-    .flatMap((kind) => Array.from({ length: Math.ceil(living[kind] / membersPerSeat) }, (): Text => MARKS[kind]))
+    .flatMap((kind) =>
+      Array.from({ length: Math.ceil(living[kind] / membersPerSeat) }, (): Text => MEMBER_SYMBOLS[kind]),
+    )
     .slice(0, SEATS);
 }

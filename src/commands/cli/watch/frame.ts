@@ -23,7 +23,7 @@ export interface Known {
 const VIEWS = ['ring', 'members', 'rejections', 'all'] as const;
 
 /** The user's position: view, ring and scroll offset. */
-export interface Place {
+export interface ViewPosition {
   readonly view: (typeof VIEWS)[number];
   /**
    * The ID of the selected ring. Undefined until the user chooses a view or a ring. While it is undefined, the screen
@@ -34,7 +34,7 @@ export interface Place {
   readonly top: number;
 }
 
-export const START: Place = { view: 'ring', ring: undefined, top: 0 };
+export const START: ViewPosition = { view: 'ring', ring: undefined, top: 0 };
 
 /**
  * Height limits, in rows: the first for the health summary, the second for all parts of the screen that do not scroll.
@@ -45,7 +45,7 @@ const FIXED_ROWS_MAX = VERDICT_ROWS_MAX + 6;
 /**
  * Returns the position after a key press. `key` is the key's name in node:readline. `frameOf` clamps `top` afterwards.
  */
-export function afterKey(key: string, place: Place, overview: Overview, { rows }: Size): Place {
+export function afterKey(key: string, place: ViewPosition, overview: Overview, { rows }: Size): ViewPosition {
   const { rings } = overview;
   const ring = shownRing(overview, place)?.id;
   const view = VIEWS[key === 'tab' ? (VIEWS.indexOf(place.view) + 1) % VIEWS.length : Number(key) - 1];
@@ -60,12 +60,16 @@ export function afterKey(key: string, place: Place, overview: Overview, { rows }
   return { ...place, top: Math.max(0, place.top + (step ?? 0)) };
 }
 
-function shownRing({ rings, worst }: Overview, { ring }: Place): RingOverview | undefined {
+function shownRing({ rings, worst }: Overview, { ring }: ViewPosition): RingOverview | undefined {
   return rings.find(({ id }) => id === ring) ?? rings.find(({ id }) => id === worst) ?? rings[0];
 }
 
 /** Returns the lines of one full screen. Also returns `place`, adjusted so that it does not scroll past the content. */
-export function frameOf(known: Known, place: Place, { columns, rows }: Size): { lines: Text[]; place: Place } {
+export function frameOf(
+  known: Known,
+  place: ViewPosition,
+  { columns, rows }: Size,
+): { lines: Text[]; place: ViewPosition } {
   const ring = shownRing(known.overview, place);
   const head = headLines(known, place.view === 'all' ? undefined : ring, columns).slice(0, rows - 1);
   const room = rows - head.length - 1;
@@ -85,7 +89,12 @@ export function frameOf(known: Known, place: Place, { columns, rows }: Size): { 
  */
 const laidOut = new WeakMap<Overview, { readonly key: string; readonly lines: Text[] }>();
 
-function bodyLines(overview: Overview, ring: RingOverview | undefined, view: Place['view'], columns: number): Text[] {
+function bodyLines(
+  overview: Overview,
+  ring: RingOverview | undefined,
+  view: ViewPosition['view'],
+  columns: number,
+): Text[] {
   const key = `${view} ${columns} ${ring?.id}`;
   const kept = laidOut.get(overview);
   const lines = kept?.key === key ? kept.lines : viewLines(overview, ring, view, columns);
@@ -93,7 +102,12 @@ function bodyLines(overview: Overview, ring: RingOverview | undefined, view: Pla
   return lines;
 }
 
-function viewLines(overview: Overview, ring: RingOverview | undefined, view: Place['view'], columns: number): Text[] {
+function viewLines(
+  overview: Overview,
+  ring: RingOverview | undefined,
+  view: ViewPosition['view'],
+  columns: number,
+): Text[] {
   if (ring === undefined || view === 'all') return linesOf(allView(overview, ring), columns);
   if (view === 'ring') return linesOf(ringView(ring, overview), columns);
   return linesOf(view === 'members' ? membersView(ring) : rejectionsView(ring), columns);

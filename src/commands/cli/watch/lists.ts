@@ -20,7 +20,7 @@ import { clusterLines, remoteSignalParts } from '../client/cluster.ts';
 import { belongsText, headOf, shortOf } from '../client/overview.ts';
 import { signalCell } from '../client/signals.ts';
 
-export function whoText({ name, address }: Pick<Obstacle, 'name' | 'address'>): string {
+export function obstacleSubject({ name, address }: Pick<Obstacle, 'name' | 'address'>): string {
   return [name, address].filter((part) => part !== null).join(' ');
 }
 
@@ -29,7 +29,7 @@ export function problemLine(problem: string): Block {
 }
 
 /** Formats recent fence downtime. Older Ringfence releases do not report it. */
-export function awayLines(away: DowntimeOverview | null | undefined): Block[] {
+export function downtimeLines(away: DowntimeOverview | null | undefined): Block[] {
   if (!away) return [];
   return [
     away.isLong ? paragraph(toned('bad', '! '), awayText(away)) : paragraph(toned('dim', 'note: '), awayText(away)),
@@ -82,7 +82,7 @@ export function rejectionText(row: ShownRejection): Text {
   const { kind, direction, label, reason, wouldRejectAt } = row;
   return [
     wouldRejectAt === null ? toned('warn', 'rejected') : toned('bad', 'allowed'),
-    ` ${count(row.count, kind === 'stream' ? 'connection' : kind)} ${direction === 'inbound' ? 'from' : 'to'} ${whoText(row)}`,
+    ` ${count(row.count, kind === 'stream' ? 'connection' : kind)} ${direction === 'inbound' ? 'from' : 'to'} ${obstacleSubject(row)}`,
     label === null ? '' : ` with the cluster label "${label}"`,
     `: ${reason}`,
     wouldRejectAt === null ? '' : `; stage ${wouldRejectAt} will reject it`,
@@ -97,7 +97,7 @@ export function allView(overview: Overview, shown: RingOverview | undefined): Bl
     ...[signalCell({ signals }), shortOf(knocks), toned('bad', problems.join(' '))],
   ]);
   const lines = [
-    ...awayLines(away),
+    ...downtimeLines(away),
     ...(rows.length === 0 ? [] : [table({ heads, keys: heads.slice(0, 3), rows }), '']),
   ];
   if (gateway === null) return lines;

@@ -18,8 +18,8 @@ import { textBesideSignals } from '../../../report/page/signal-text.ts';
 import { findingsAt, findingText, gatewayProblems } from '../client/findings.ts';
 import { headOf, sentenceOf } from '../client/overview.ts';
 import { signalsOf, signalTexts } from '../client/signals.ts';
-import { DRAWING_WIDTH, drawRing, MARKS } from './drawing.ts';
-import { awayLines, listed, membersView, problemLine, whoText } from './lists.ts';
+import { DRAWING_WIDTH, drawRing, MEMBER_SYMBOLS } from './drawing.ts';
+import { downtimeLines, listed, membersView, obstacleSubject, problemLine } from './lists.ts';
 
 /** The maximum list lengths in this view. The other views show more. */
 const CLUSTERS_MAX = 3;
@@ -29,7 +29,12 @@ const BESIDE_MIN = 30;
 
 export function ringView(ring: RingOverview, { gateway, away }: Overview): Block[] {
   const parts = [
-    [...awayLines(away), ...gatewayLines(gateway, ring.id), ...ring.problems.map(problemLine), ...signalLines(ring)],
+    [
+      ...downtimeLines(away),
+      ...gatewayLines(gateway, ring.id),
+      ...ring.problems.map(problemLine),
+      ...signalLines(ring),
+    ],
     [picture(ring)],
     ring.merge === null ? [] : mergeLines(ring.merge),
     ladderLines(ring.ladder),
@@ -53,7 +58,10 @@ function gatewayLines(gateway: GatewayOverview | null, ring: string): Block[] {
 }
 
 function picture(ring: RingOverview): Block {
-  const legend = (['own', 'foreign', 'unknown'] as const).map((kind) => [MARKS[kind], ` ${kind} ${ring.living[kind]}`]);
+  const legend = (['own', 'foreign', 'unknown'] as const).map((kind) => [
+    MEMBER_SYMBOLS[kind],
+    ` ${kind} ${ring.living[kind]}`,
+  ]);
   const words = [
     joined(legend, '   '),
     '',
@@ -103,7 +111,7 @@ function ladderLines({ stage, rungs, advice, next }: Ladder): Block[] {
   const against = listed(
     next.against,
     (one) => {
-      const who = whoText(one);
+      const who = obstacleSubject(one);
       return paragraph(
         one.cuts ? toned('bad', '  cuts off ') : toned('warn', '  unknown  '),
         who === '' ? one.text : `${who}: ${one.text}`,

@@ -32,7 +32,7 @@ const NO_BYTES = new Uint8Array(0);
  * A queue of received but unread bytes. They stay in their original chunks, and are copied only if a record spans
  * chunks.
  */
-export class ByteQueue {
+export class ChunkQueue {
   size = 0;
   /** Offset in the file of the first unread byte. */
   offset = 0;

@@ -8,15 +8,22 @@ import { u16be } from './bytes.ts';
 import type { CapturedFrame } from './format.ts';
 import { createReassembler, decodeIp, type IpPacket, PROTOCOL } from './ip.ts';
 import { findIp, LINK } from './link.ts';
-import { type Connection, type ConnectionSink, createTcpTable, decodeTcp, type Endpoint, type Moment } from './tcp.ts';
+import {
+  type CapturedConnection,
+  type CapturedEndpoint,
+  type ConnectionSink,
+  createTcpTable,
+  decodeTcp,
+  type Moment,
+} from './tcp.ts';
 import { type InnerFrame, isEncryptedTunnel, openTunnel } from './tunnel.ts';
 
 export interface Datagram extends Moment {
   /**
    * Undefined if the input was a gossip packet written as hex digits. Such input has no IP header, and so no addresses.
    */
-  readonly source: Endpoint | undefined;
-  readonly destination: Endpoint | undefined;
+  readonly source: CapturedEndpoint | undefined;
+  readonly destination: CapturedEndpoint | undefined;
   /** The UDP payload, as a view that is valid until the callback returns. */
   readonly payload: Uint8Array;
   /** The number of payload bytes lost to the snapshot length. */
@@ -28,7 +35,7 @@ interface DissectOptions {
   readonly isGossipPort: (port: number) => boolean;
   datagram(datagram: Datagram): void;
   /** Called for each new connection; the returned sink receives its events. */
-  connection(connection: Connection): ConnectionSink;
+  connection(connection: CapturedConnection): ConnectionSink;
 }
 
 /**

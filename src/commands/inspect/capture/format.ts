@@ -1,10 +1,10 @@
 /** The types shared by the readers of all capture formats: their interface, frames and failures. */
 
 /**
- * In a capture given as hex text, the reader skips any block of hex digits that is not a packet. One `Skipped` counts
- * all the blocks that were skipped for the same reason.
+ * In a capture given as hex text, the reader skips any block of hex digits that is not a packet. One `SkippedBlock`
+ * counts all the blocks that were skipped for the same reason.
  */
-export interface Skipped {
+export interface SkippedBlock {
   readonly first: CaptureFailure;
   readonly count: number;
 }
@@ -94,7 +94,7 @@ export interface FormatReader {
    * packet of a hex dump.
    */
   end?(): CaptureFailure | undefined;
-  skipped?(): readonly Skipped[];
+  skipped?(): readonly SkippedBlock[];
 }
 
 /** The position of a failure, for messages. */

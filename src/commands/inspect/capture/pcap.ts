@@ -3,7 +3,7 @@
  * draft-ietf-opsawg-pcapng.
  */
 
-import { BIG_ENDIAN, type ByteOrder, type ByteQueue, LITTLE_ENDIAN, u32be } from './bytes.ts';
+import { BIG_ENDIAN, type ByteOrder, type ChunkQueue, LITTLE_ENDIAN, u32be } from './bytes.ts';
 import type { CaptureFailure, CaptureReason, FormatReader, OnFrame } from './format.ts';
 
 // A pcap file has a 24-byte header, followed by records that each have a 16-byte header and the captured frame:
@@ -54,7 +54,7 @@ function variantOf(header: Uint8Array): Variant | undefined {
     : undefined;
 }
 
-export function createPcapReader(queue: ByteQueue, onFrame: OnFrame): FormatReader {
+export function createPcapReader(queue: ChunkQueue, onFrame: OnFrame): FormatReader {
   let variant: Variant | undefined;
   let linkType = 0;
   let frames = 0;
@@ -143,7 +143,7 @@ export function isPcapng(magic: Uint8Array): boolean {
   return u32be(magic, 0) === BLOCK.section;
 }
 
-export function createPcapngReader(queue: ByteQueue, onFrame: OnFrame): FormatReader {
+export function createPcapngReader(queue: ChunkQueue, onFrame: OnFrame): FormatReader {
   let order = BIG_ENDIAN;
   let interfaces: Interface[] = [];
   let skipBytes = 0;

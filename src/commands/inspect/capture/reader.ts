@@ -1,8 +1,8 @@
 /** Reads a capture in chunks of any size. Its first bytes determine the format. */
 
 import { explainAppOutput, SAMPLE_BYTES } from './app-output.ts';
-import { ByteQueue } from './bytes.ts';
-import type { CaptureFailure, CaptureReason, FormatReader, OnFrame, Skipped } from './format.ts';
+import { ChunkQueue } from './bytes.ts';
+import type { CaptureFailure, CaptureReason, FormatReader, OnFrame, SkippedBlock } from './format.ts';
 import { encodingOf } from './hex/lines.ts';
 import { HexReader } from './hex/reader.ts';
 import { createPcapngReader, createPcapReader, isPcap, isPcapng } from './pcap.ts';
@@ -23,7 +23,7 @@ export interface CaptureReader {
    * incomplete record, or 0 if there is none.
    */
   cutBytes(): number;
-  skipped(): readonly Skipped[];
+  skipped(): readonly SkippedBlock[];
 }
 
 export type CaptureFormat = 'pcap' | 'pcapng' | 'hex';
@@ -47,7 +47,7 @@ const REFUSED: readonly (readonly [RegExp, CaptureReason])[] = [
 
 /** `onFrame` gets each frame as soon as it is complete. */
 export function createCaptureReader(onFrame: OnFrame): CaptureReader {
-  const queue = new ByteQueue();
+  const queue = new ChunkQueue();
   let format: CaptureFormat | undefined;
   let reader: FormatReader | undefined;
   let failure: CaptureFailure | undefined;

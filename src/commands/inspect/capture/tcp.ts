@@ -5,7 +5,7 @@
 
 import { u16be, u32be } from './bytes.ts';
 
-export interface Endpoint {
+export interface CapturedEndpoint {
   readonly address: string;
   readonly port: number;
 }
@@ -19,9 +19,9 @@ export interface Moment {
 
 export type Side = 'dialler' | 'answerer';
 
-export interface Connection {
-  readonly dialler: Endpoint;
-  readonly answerer: Endpoint;
+export interface CapturedConnection {
+  readonly dialler: CapturedEndpoint;
+  readonly answerer: CapturedEndpoint;
   /**
    * Whether the capture lacks the SYN. If so, the dialler is guessed from the ports, and the data may start in the
    * middle of a message.
@@ -44,8 +44,8 @@ export interface ConnectionSink {
 }
 
 export interface TcpSegment {
-  readonly source: Endpoint;
-  readonly destination: Endpoint;
+  readonly source: CapturedEndpoint;
+  readonly destination: CapturedEndpoint;
   readonly seq: number;
   readonly flags: number;
   /** A view of the captured payload. */
@@ -91,7 +91,7 @@ interface Flow {
   readonly key: string;
   readonly sink: ConnectionSink;
   readonly sides: Record<Side, TcpSide>;
-  readonly dialler: Endpoint;
+  readonly dialler: CapturedEndpoint;
   /** The sides that have already been reported to the sink as finished. */
   readonly finished: Set<Side>;
   /** An ended flow stays in the table, so that its late segments do not open a new flow. */
@@ -101,7 +101,7 @@ interface Flow {
 
 /** `open` is called for each connection. `isGossipPort` is used to guess the dialler if the SYN is missing. */
 export function createTcpTable(
-  open: (connection: Connection) => ConnectionSink,
+  open: (connection: CapturedConnection) => ConnectionSink,
   isGossipPort: (port: number) => boolean,
 ): TcpTable {
   // Ordered by latest segment, so the first flow is the least recently active.
@@ -204,11 +204,11 @@ export function createTcpTable(
   };
 }
 
-function keyOf(a: Endpoint, b: Endpoint): string {
+function keyOf(a: CapturedEndpoint, b: CapturedEndpoint): string {
   return `${a.address} ${a.port} ${b.address} ${b.port}`;
 }
 
-function sideOf({ dialler }: Flow, from: Endpoint): Side {
+function sideOf({ dialler }: Flow, from: CapturedEndpoint): Side {
   return dialler.port === from.port && dialler.address === from.address ? 'dialler' : 'answerer';
 }
 

@@ -6,7 +6,7 @@ import { styleOf, type Terminal, widthOr80 } from '../../../base/terminal/style.
 import { table } from '../../../base/terminal/table.ts';
 import { type Text, toned } from '../../../base/terminal/text.ts';
 import { labelName } from '../findings.ts';
-import type { CaptureFinding, Evidence, FlowRow, FrameLine, LabelText, Observation, Report } from '../report.ts';
+import type { CaptureFinding, EvidenceFrame, FlowRow, FrameLine, LabelText, Observation, Report } from '../report.ts';
 
 const OBSERVATIONS_SHOWN = 5;
 /** The maximum number of rows in a table or list. `--json` includes all rows. */
@@ -17,7 +17,7 @@ export function reportText(report: Report, out: Terminal): string {
   return withReminder(text, [headline(report), ' (details at the top of this report)'], out);
 }
 
-export function findingText(finding: CaptureFinding, out: Terminal): string {
+export function captureFindingText(finding: CaptureFinding, out: Terminal): string {
   return laidOut(findingLines(finding, '! '), out);
 }
 
@@ -213,6 +213,6 @@ function kindsText(kinds: FlowRow['kinds']): string {
     .join(', ');
 }
 
-function evidenceText({ frame, at, from, label: text, what }: Evidence): string {
+function evidenceText({ frame, at, from, label: text, what }: EvidenceFrame): string {
   return `frame ${frame}${at === null ? '' : `, ${timeOfDay(at)}`}: ${what} from ${from ?? 'hex text'} with ${labelName(text)}`;
 }

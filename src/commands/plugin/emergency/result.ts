@@ -8,7 +8,7 @@ import type { Pod } from '../../../inputs/kubernetes/pod.ts';
 import { restartWarnings } from '../../cli/stage/remark.ts';
 import type { Cluster } from '../context.ts';
 import { listCommand } from '../installation.ts';
-import { failure } from '../messages.ts';
+import { pluginError } from '../messages.ts';
 import type { FleetResult } from './fleet-command.ts';
 import { failedNodes, fencesIn, type GatewayOutcome, isLowered, stillMissed } from './outcome.ts';
 
@@ -26,7 +26,7 @@ export interface Result {
 export function printResult(result: Result): number {
   const { cluster, ring, fleet, outcomes } = result;
   const nodes = failedNodes(outcomes);
-  if (fleet === undefined && nodes.length === 0) throw failure(noSuchRing(result));
+  if (fleet === undefined && nodes.length === 0) throw pluginError(noSuchRing(result));
   if (fleet !== undefined && 'stdout' in fleet) process.stdout.write(fleet.stdout);
   print(directChanges(result));
 

@@ -207,12 +207,12 @@ export interface EvidenceSources {
   isLeaving(address: string): boolean;
   /** Our own app's addresses, in the format of formatAddress, and its gossip port. */
   readonly local: { has(address: string): boolean; readonly port: number };
-  probe(target: Target): ProbeReport | undefined;
-  fence(target: Target): FenceReport | undefined;
+  probe(target: QueriedMember): ProbeReport | undefined;
+  fence(target: QueriedMember): FenceReport | undefined;
 }
 
 /** The member that a ping or a query is addressed to. `name` is undefined if gossip has not provided one. */
-export interface Target {
+export interface QueriedMember {
   readonly name: string | undefined;
   readonly address: string;
   readonly port: number;
@@ -242,7 +242,7 @@ export function gatherEvidence(sources: EvidenceSources): Evidence[] {
   const named = recent.filter(({ state, address }) => state !== 'left' || (listed.has(address) && !taken.has(address)));
   const known = new Map(records.filter(({ port }) => port === 0).map((record) => [record.address, record]));
   const shared = sharedAddresses(named);
-  const row = (target: Target, member: MemberView | undefined) =>
+  const row = (target: QueriedMember, member: MemberView | undefined) =>
     evidenceOf(sources, target, member, known.get(target.address), {
       listed: listed.has(target.address),
       ambiguous: shared.has(target.address),
@@ -277,7 +277,7 @@ function isPermanentlyGone(
 
 function evidenceOf(
   sources: EvidenceSources,
-  target: Target,
+  target: QueriedMember,
   member: MemberView | undefined,
   record: PeerFacts | undefined,
   at: { readonly listed: boolean; readonly ambiguous: boolean },

@@ -23,7 +23,7 @@ export const MARK_LOSSES = [
 ] as const;
 export type MarkLoss = (typeof MARK_LOSSES)[number];
 
-export interface Marks {
+export interface DscpArrivals {
   readonly arriving: readonly Evidence[];
   readonly missing: readonly Evidence[];
   /** The consequences of the missing DSCP marks. Empty if no marks are missing, or if the ring does not need them. */
@@ -34,7 +34,7 @@ export interface Marks {
  * Returns which members' DSCP marks arrive and which are missing, and what the consequences would be at `stage`.
  * Returns undefined if the fence does not use marks, or knows nothing about them yet.
  */
-export function marksOf(situation: Situation, stage: Stage = situation.stage): Marks | undefined {
+export function marksOf(situation: Situation, stage: Stage = situation.stage): DscpArrivals | undefined {
   const { marks, evidence, labelModes } = situation;
   if (marks === undefined || marks.whenDown === 'closed' || situation.stage === 'observe' || stage === 'observe') {
     return undefined;
@@ -77,7 +77,8 @@ function reachesApp({ ownMs, unlabelled, admitted }: Evidence, { stage }: Situat
  * result is empty if that risk already exists at the current stage.
  */
 export function exposedByStep(to: Stage, situation: Situation): readonly Evidence[] {
-  const isExposed = (marks: Marks | undefined): marks is Marks => marks?.losses.includes('labelled_gossip') === true;
+  const isExposed = (marks: DscpArrivals | undefined): marks is DscpArrivals =>
+    marks?.losses.includes('labelled_gossip') === true;
   const after = marksOf(situation, to);
   return isExposed(after) && !isExposed(marksOf(situation)) ? after.missing : [];
 }
@@ -86,7 +87,7 @@ export function exposedByStep(to: Stage, situation: Situation): readonly Evidenc
  * Combines the results of several fences of one ring. A member's marks count as missing if any fence does not receive
  * them.
  */
-export function mergeMarks(all: readonly Marks[]): Marks | undefined {
+export function mergeMarks(all: readonly DscpArrivals[]): DscpArrivals | undefined {
   if (all.length === 0) return undefined;
   const missing = uniqueMembers(all.flatMap((marks) => marks.missing));
   const addresses = new Set(missing.map(({ address }) => address));

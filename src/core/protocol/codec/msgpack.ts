@@ -39,10 +39,10 @@ type FieldValue<K extends FieldKind> = K extends 'bool'
 /**
  * A decoded struct. Every field of the schema is present. A field that was absent from the input has its zero value.
  */
-export type Fields<S extends Schema> = { -readonly [N in keyof S['fields']]: FieldValue<S['fields'][N]> };
+export type DecodedStruct<S extends Schema> = { -readonly [N in keyof S['fields']]: FieldValue<S['fields'][N]> };
 
 export interface ParsedStruct<S extends Schema> {
-  readonly fields: Fields<S>;
+  readonly fields: DecodedStruct<S>;
   /** Offset of the first byte after the struct. */
   readonly end: number;
 }
@@ -226,7 +226,7 @@ export function decodeStruct<S extends Schema>(bytes: Uint8Array, at: number, sc
   const plan = planOf(schema);
   const fields = { ...plan.zero };
   const after = readStruct(bytes, at, plan, fields);
-  return after === FAILED ? failure : { ok: true, value: { fields: fields as Fields<S>, end: after } };
+  return after === FAILED ? failure : { ok: true, value: { fields: fields as DecodedStruct<S>, end: after } };
 }
 
 /**
@@ -315,7 +315,7 @@ function failHead(head: Head, reason: CodecReason, at: number): Family {
  * order, text and bytes as raw, empty bytes as nil, and integers in their shortest form. Throws a RangeError for a
  * number that does not fit its Go type, which is a programming error.
  */
-export function encodeStruct<S extends Schema>(fields: Fields<S>, schema: S): Uint8Array {
+export function encodeStruct<S extends Schema>(fields: DecodedStruct<S>, schema: S): Uint8Array {
   const values = fields as Record<string, Value>;
   const written = Object.entries(schema.fields)
     .filter(([name]) => schema.omitEmpty?.has(name) !== true || !isZero(values[name]))

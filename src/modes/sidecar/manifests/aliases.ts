@@ -11,9 +11,9 @@ import {
   endOf,
   isFlow,
   lineEndOf,
+  type ManifestSource,
   nodesOnPath,
   ORIGINAL_VALUE_COMMENT,
-  type Source,
   type Splice,
   startOf,
 } from './source.ts';
@@ -22,7 +22,7 @@ import {
  * Replaces aliases with copies of their values. An alias is replaced if it lies on one of `paths`, or if the node that
  * it refers to lies on one.
  */
-export function copyAliases({ text, document }: Source, paths: readonly Path[]): Splice[] {
+export function copyAliases({ text, document }: ManifestSource, paths: readonly Path[]): Splice[] {
   const touched = new Set(paths.flatMap((path) => nodesOnPath(document, path)));
   const splices: Splice[] = [];
   visit(document, {
@@ -54,7 +54,7 @@ function flowText(document: Document, node: unknown): string {
     : JSON.stringify(value);
 }
 
-export function restoreAliases({ text, document }: Source): Splice[] {
+export function restoreAliases({ text, document }: ManifestSource): Splice[] {
   const anchors = new Map<string, Node>();
   const splices: Splice[] = [];
   visit(document, {

@@ -8,9 +8,9 @@ import {
   lineAfter,
   lineEndOf,
   lineStart,
+  type ManifestSource,
   ORIGINAL_VALUE_COMMENT,
   removal,
-  type Source,
   type Splice,
   startOf,
 } from './source.ts';
@@ -22,7 +22,7 @@ export interface BlockStyle {
 }
 
 /** The indentation style of the document's first nested mapping and list. */
-function styleOf({ text, document }: Source): BlockStyle {
+function styleOf({ text, document }: ManifestSource): BlockStyle {
   let indent: number | undefined;
   let indentSeq: boolean | undefined;
   visit(document, {
@@ -42,20 +42,20 @@ export function blockText(value: unknown, style?: BlockStyle): string {
   return stringify(value, { ...style, compat: 'yaml-1.1', lineWidth: 0, aliasDuplicateObjects: false });
 }
 
-function linesAt(source: Source, column: number, value: unknown): string {
+function linesAt(source: ManifestSource, column: number, value: unknown): string {
   const padding = ' '.repeat(column);
   const lineEnd = lineEndOf(source.text);
   return blockText(value, styleOf(source)).replace(/([^\n]*)\n/g, (_, line: string) => padding + line + lineEnd);
 }
 
 /** Inserts the entries of `value` before the item at index `at`. */
-export function insertInBlock(source: Source, node: YAMLMap | YAMLSeq, at: number, value: unknown): Splice {
+export function insertInBlock(source: ManifestSource, node: YAMLMap | YAMLSeq, at: number, value: unknown): Splice {
   const { text } = source;
   const where = at === 0 ? lineStart(text, startOf(node)) : lineAfter(text, node.items[at - 1]);
   return insertion(where, linesAt(source, columnOf(text, node), value));
 }
 
-export function removeFromBlock({ text }: Source, node: YAMLMap | YAMLSeq, index: number): Splice {
+export function removeFromBlock({ text }: ManifestSource, node: YAMLMap | YAMLSeq, index: number): Splice {
   const item = node.items[index];
   let from = lineStart(text, startOf(item));
   // An item may start on a line below its dash.
@@ -65,7 +65,7 @@ export function removeFromBlock({ text }: Source, node: YAMLMap | YAMLSeq, index
 }
 
 /** Sets the value of `pair` to `value`. Either the old value or the new one must be empty. */
-export function replaceInBlock(source: Source, pair: Pair, value: unknown): Splice[] {
+export function replaceInBlock(source: ManifestSource, pair: Pair, value: unknown): Splice[] {
   const { text } = source;
   const old = pair.value;
   if (isEmpty(value) && (isMap(old) || isSeq(old))) {

@@ -10,7 +10,16 @@ import { insertInBlock, removeFromBlock, replaceInBlock } from './block-edits.ts
 import { contentOf, type List, type Manifest, ManifestError, parseManifest } from './documents.ts';
 import { insertInFlow, removeFromFlow, replaceInFlow } from './flow-edits.ts';
 import { splitList } from './list-parts.ts';
-import { applySplices, endOf, isFlow, keyOf, nodesOnPath, type Source, type Splice, startOf } from './source.ts';
+import {
+  applySplices,
+  endOf,
+  isFlow,
+  type ManifestSource,
+  nodesOnPath,
+  pairKeyOf,
+  type Splice,
+  startOf,
+} from './source.ts';
 
 /**
  * Returns the manifest edited to have `value`. One call may either add to a collection or remove from it, but not both.
@@ -53,7 +62,7 @@ function editWhole(manifest: Manifest, value: unknown): Manifest {
   const changes = findChanges(manifest.value, value);
   if (changes.length === 0) return manifest;
   try {
-    let source: Source = { text: manifest.text, document: parseManifest(manifest.text) };
+    let source: ManifestSource = { text: manifest.text, document: parseManifest(manifest.text) };
     source = edited(
       source,
       copyAliases(
@@ -77,7 +86,7 @@ function editWhole(manifest: Manifest, value: unknown): Manifest {
   }
 }
 
-function edited(source: Source, splices: readonly Splice[]): Source {
+function edited(source: ManifestSource, splices: readonly Splice[]): ManifestSource {
   if (splices.length === 0) return source;
   const text = applySplices(source.text, splices);
   const document = parseManifest(text);
@@ -85,7 +94,7 @@ function edited(source: Source, splices: readonly Splice[]): Source {
   return { text, document };
 }
 
-function splicesOf(source: Source, change: Change): Splice[] {
+function splicesOf(source: ManifestSource, change: Change): Splice[] {
   const trail = nodesOnPath(source.document, change.path);
   if (change.kind === 'replace') return replace(source, trail, change.value);
   const node = trail.at(-1);
@@ -95,11 +104,11 @@ function splicesOf(source: Source, change: Change): Splice[] {
     return [(node.flow ? insertInFlow : insertInBlock)(source, node, at, change.value)];
   }
   const keys = new Set<unknown>(change.keys);
-  const indices = node.items.flatMap((item, i) => (keys.has(isPair(item) ? keyOf(item) : i) ? [i] : []));
+  const indices = node.items.flatMap((item, i) => (keys.has(isPair(item) ? pairKeyOf(item) : i) ? [i] : []));
   return node.flow ? removeFromFlow(source, node, indices) : indices.map((i) => removeFromBlock(source, node, i));
 }
 
-function replace(source: Source, trail: readonly unknown[], value: unknown): Splice[] {
+function replace(source: ManifestSource, trail: readonly unknown[], value: unknown): Splice[] {
   const [container, old] = trail.slice(-2);
   const parent = trail.slice(0, -1).findLast(isCollection);
   // An empty `[]` or `{}` on one line is converted to block style when it gains entries.

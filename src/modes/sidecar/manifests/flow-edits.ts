@@ -4,7 +4,7 @@
  */
 import { isCollection, type YAMLMap, type YAMLSeq } from 'yaml';
 import { isEmpty } from '../changes.ts';
-import { endOf, insertion, isFlow, removal, type Source, type Splice, startOf } from './source.ts';
+import { endOf, insertion, isFlow, type ManifestSource, removal, type Splice, startOf } from './source.ts';
 
 /** Returns the line break and indentation before each entry of `node`. Empty if the entries are on one line. */
 function gapOf(text: string, node: unknown): string {
@@ -21,7 +21,7 @@ function jsonText(text: string, gap: string, value: unknown): string {
 }
 
 /** Inserts the entries of `value` before the item at index `at`. */
-export function insertInFlow({ text }: Source, node: YAMLMap | YAMLSeq, at: number, value: object): Splice {
+export function insertInFlow({ text }: ManifestSource, node: YAMLMap | YAMLSeq, at: number, value: object): Splice {
   const gap = gapOf(text, node);
   const name = (key: string) => (Array.isArray(value) ? '' : `${JSON.stringify(key)}: `);
   const entries = Object.entries(value)
@@ -35,7 +35,11 @@ export function insertInFlow({ text }: Source, node: YAMLMap | YAMLSeq, at: numb
  * before the first remaining item is removed together with the comma after it. Any other item is removed together with
  * the comma before it.
  */
-export function removeFromFlow({ text }: Source, node: YAMLMap | YAMLSeq, indices: readonly number[]): Splice[] {
+export function removeFromFlow(
+  { text }: ManifestSource,
+  node: YAMLMap | YAMLSeq,
+  indices: readonly number[],
+): Splice[] {
   return indices.map((index, i) => {
     const end = endOf(node.items[index]);
     return index === i
@@ -48,7 +52,7 @@ export function removeFromFlow({ text }: Source, node: YAMLMap | YAMLSeq, indice
  * Replaces a value. If the old value is a pair of empty brackets, any whitespace or comment between them is kept, and
  * goes before the new closing bracket.
  */
-export function replaceInFlow({ text }: Source, parent: unknown, old: unknown, value: unknown): Splice {
+export function replaceInFlow({ text }: ManifestSource, parent: unknown, old: unknown, value: unknown): Splice {
   const gap = gapOf(text, parent);
   const from = startOf(old);
   const json = jsonText(text, gap, value);

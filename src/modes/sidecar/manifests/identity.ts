@@ -3,7 +3,7 @@ import { parse } from 'yaml';
 import { valueAt } from '../../../inputs/config/file/fields.ts';
 import { fieldsOf, listOf, textOf, textsOf } from '../../../inputs/kubernetes/pod.ts';
 import type { Membership } from '../../gateway/membership.ts';
-import type { Fields } from '../changes.ts';
+import type { ManifestFields } from '../changes.ts';
 import { serviceDnsName } from '../configuration.ts';
 import { CONFIG_ANNOTATION } from '../containers.ts';
 import { annotationOf } from '../pod-parts.ts';
@@ -115,7 +115,7 @@ export function selects(selecting: KubernetesObject, path: readonly string[], wo
   return matchesLabels(fieldsOf(valueAt(selecting.value, ['spec', ...path])), selecting, workload);
 }
 
-function matchesLabels(labels: Fields, { namespace }: KubernetesObject, { object, target }: Workload): boolean {
+function matchesLabels(labels: ManifestFields, { namespace }: KubernetesObject, { object, target }: Workload): boolean {
   if (namespace && object.namespace && namespace !== object.namespace) return false;
   return Object.entries(labels).every(([key, value]) => target.pod.labels[key] === value);
 }

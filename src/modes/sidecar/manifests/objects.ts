@@ -2,7 +2,7 @@
 import { valueAt } from '../../../inputs/config/file/fields.ts';
 import type { Path } from '../../../inputs/config/problem.ts';
 import { fieldsOf, listOf, textOf } from '../../../inputs/kubernetes/pod.ts';
-import type { Fields } from '../changes.ts';
+import type { ManifestFields } from '../changes.ts';
 
 export interface KubernetesObject {
   /** The index of the object's document. `path` is its position within that document. */
@@ -14,7 +14,7 @@ export interface KubernetesObject {
   readonly type: string;
   readonly name: string;
   readonly namespace: string | undefined;
-  readonly metadata: Fields;
+  readonly metadata: ManifestFields;
 }
 
 const TEMPLATE = ['spec', 'template'];
@@ -34,7 +34,12 @@ export const POD_PATHS: ReadonlyMap<string, Path> = new Map([
  * Returns the Kubernetes objects in a value. For a List, these are the List itself and then its items. The items of a
  * typed list such as PodList may omit `apiVersion` and `kind`, so `implied` passes those down from the list.
  */
-export function objectsIn(value: unknown, document: number, path: Path = [], implied: Fields = {}): KubernetesObject[] {
+export function objectsIn(
+  value: unknown,
+  document: number,
+  path: Path = [],
+  implied: ManifestFields = {},
+): KubernetesObject[] {
   const { apiVersion, kind, metadata, items } = { ...implied, ...fieldsOf(value) };
   if (typeof kind !== 'string') return [];
   const { name, generateName, namespace } = fieldsOf(metadata);

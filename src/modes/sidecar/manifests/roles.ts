@@ -3,7 +3,7 @@
 import { valueAt } from '../../../inputs/config/file/fields.ts';
 import { textOf } from '../../../inputs/kubernetes/pod.ts';
 import { RELEASE_LABEL } from '../../gateway/known-apps.ts';
-import { type Fields, withValue } from '../changes.ts';
+import { type ManifestFields, withValue } from '../changes.ts';
 import { annotationOf, RECORD_ANNOTATION } from '../pod-parts.ts';
 import { blockText } from './block-edits.ts';
 import { isJson, type Manifest } from './documents.ts';
@@ -25,7 +25,8 @@ export function rolesFor({
   const name = `ringfence:${pod.labels[RELEASE_LABEL] ?? workload}:${account}`;
   const place = namespace === undefined ? {} : { namespace };
   const metadata = { name, ...place, annotations: { [RECORD_ANNOTATION]: '{}' } };
-  const make = (kind: string, fields: Fields) => objectsIn({ apiVersion: `${RBAC}/v1`, kind, metadata, ...fields }, -1);
+  const make = (kind: string, fields: ManifestFields) =>
+    objectsIn({ apiVersion: `${RBAC}/v1`, kind, metadata, ...fields }, -1);
   return [
     ...make('Role', { rules: [{ apiGroups: [''], resources: ['pods'], verbs: ['get', 'list', 'watch'] }] }),
     ...make('RoleBinding', {

@@ -19,7 +19,7 @@ import type { Path } from '../../../inputs/config/problem.ts';
  */
 export const ORIGINAL_VALUE_COMMENT = '# before ringfence inject: ';
 
-export interface Source {
+export interface ManifestSource {
   /** The text must end with a line break. */
   readonly text: string;
   readonly document: Document;
@@ -68,9 +68,11 @@ export function nodesOnPath(document: Document, path: Path): unknown[] {
 function stepsTo(document: Document, node: unknown, key: unknown): unknown[] | undefined {
   if (isAlias(node)) return stepsTo(document, node.resolve(document), key) && [];
   if (!isCollection(node)) return undefined;
-  const own = isMap(node) ? node.items.findLast((pair) => keyOf(pair) === key) : undefined;
+  const own = isMap(node) ? node.items.findLast((pair) => pairKeyOf(pair) === key) : undefined;
   if (own !== undefined) return [own, own.value];
-  const merged = isMap(node) ? node.items.filter((pair) => keyOf(pair) === '<<').map(({ value }) => value) : node.items;
+  const merged = isMap(node)
+    ? node.items.filter((pair) => pairKeyOf(pair) === '<<').map(({ value }) => value)
+    : node.items;
   for (const one of merged) {
     const steps = stepsTo(document, one, key);
     if (steps !== undefined) return [one, ...steps];
@@ -78,7 +80,7 @@ function stepsTo(document: Document, node: unknown, key: unknown): unknown[] | u
   return undefined;
 }
 
-export function keyOf({ key }: Pair): string | undefined {
+export function pairKeyOf({ key }: Pair): string | undefined {
   return isScalar(key) ? key.source : undefined;
 }
 

@@ -3,7 +3,7 @@ import { parseAddress } from '../../../core/protocol/address.ts';
 import { LOOPBACK } from '../kernel/self-test.ts';
 import { sockaddr } from '../sockaddr.ts';
 import { type Family, markSocket, SO_BINDTODEVICE, SOCK_DGRAM, SOL_SOCKET, type Syscalls } from '../syscalls.ts';
-import { encodeOrder, MESSAGE_BYTES, type Note, NUMBER_BITS, ORDER, testOrder } from './messages.ts';
+import { encodeOrder, type KernelNote, MESSAGE_BYTES, NUMBER_BITS, ORDER, testOrder } from './messages.ts';
 
 /** Commands are sent to the discard port on lo. */
 const DISCARD_PORT = 9;
@@ -19,7 +19,7 @@ export interface HoldChannel {
    */
   giveAbout(order: number, address: string): boolean;
   /** Reads a note, which is a number that a fence has stored in the kernel. Returns 0 if the note was never written. */
-  read(note: Note): number;
+  read(note: KernelNote): number;
   close(): void;
 }
 

@@ -11,7 +11,7 @@ import type { Absence, FenceRules, HoldSettings } from '../../contract.ts';
 import type { Timers } from '../../timers.ts';
 import type { HoldChannel } from './channel.ts';
 import { createKernelSync } from './kernel-sync.ts';
-import { factOrder, LEASE_MS, type Note, ORDER, writeOrder } from './messages.ts';
+import { factOrder, type KernelNote, LEASE_MS, ORDER, writeOrder } from './messages.ts';
 
 /**
  * How often a fence renews its lease, which tells the kernel that the fence is running. Each renewal wakes the thread,
@@ -170,7 +170,7 @@ function readAbsence(
  * Returns how much a kernel counter has increased since it was last read. The last read may have been by a previous
  * process.
  */
-function takeCount(channel: HoldChannel, order: number, note: Note): number {
+function takeCount(channel: HoldChannel, order: number, note: KernelNote): number {
   channel.give(order);
   const before = channel.read(note);
   const count = channel.read('count');

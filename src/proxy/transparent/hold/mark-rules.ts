@@ -23,12 +23,12 @@ import {
   chain,
   FACT,
   FAMILIES,
-  type Family,
   type HeldFence,
   type HoldOptions,
   heldMark,
   isKernelPathOpen,
   kernelPathMark,
+  type RuleFamily,
 } from './rule-parts.ts';
 
 /**
@@ -57,7 +57,7 @@ export const ANY_DSCP = `{ ${Object.values(DSCP).join(', ')} }`;
 
 export function markReadingChains({ port, failOpen }: HeldFence): readonly string[] {
   const is = (fact: string) => `${FACT} @${fact}_${port}`;
-  const ofFamily = ({ ip, v }: Family) => {
+  const ofFamily = ({ ip, v }: RuleFamily) => {
     const note = (verb: string, name: string) => `${verb} @${name}${v}_${port} { ${ip} saddr }`;
     // This rule sees packets without a DSCP mark. If their source address sent DSCP marks earlier, the address may have
     // been reassigned. If such a packet is the handshake of a connection that bypasses the fence, the rule drops it.
@@ -87,7 +87,7 @@ export function markReadingChains({ port, failOpen }: HeldFence): readonly strin
       ]),
     ];
   };
-  const fromMembers = ({ ip, v }: Family, dscp: string) =>
+  const fromMembers = ({ ip, v }: RuleFamily, dscp: string) =>
     `${ip} dscp ${dscp} ${ip} saddr @members${v}_${port} goto marked${v}_${port}`;
   return [
     ...FAMILIES.flatMap(ofFamily),

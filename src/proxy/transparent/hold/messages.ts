@@ -137,15 +137,15 @@ export const factOrder = (fact: Fact, holds: boolean): number => (holds ? 40 : 6
  * process restart.
  */
 export const NOTES = ['lastRenewal', 'count', 'passedBefore', 'droppedBefore'] as const;
-export type Note = (typeof NOTES)[number];
+export type KernelNote = (typeof NOTES)[number];
 
-export const writeOrder = (note: Note): number => 20 + NOTES.indexOf(note);
+export const writeOrder = (note: KernelNote): number => 20 + NOTES.indexOf(note);
 /**
  * Returns the command that tests a note (a number stored in the kernel). The command's datagram carries a 32-bit mask.
  * The rules acknowledge the command only if the bitwise AND of the note and the mask is not zero. A fence can thus read
  * the note one bit at a time.
  */
-export const testOrder = (note: Note): number => 30 + NOTES.indexOf(note);
+export const testOrder = (note: KernelNote): number => 30 + NOTES.indexOf(note);
 
 export function encodeOrder(port: number, order: number, number = 0): Buffer {
   const message = Buffer.alloc(MESSAGE_BYTES);

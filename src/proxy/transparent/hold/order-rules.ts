@@ -2,8 +2,8 @@
 import {
   FACTS,
   factOrder,
+  type KernelNote,
   NOTES,
-  type Note,
   NUMBER_AT,
   NUMBER_BITS,
   ORDER,
@@ -12,7 +12,7 @@ import {
   testOrder,
   writeOrder,
 } from './messages.ts';
-import { chain, FACT, FAMILIES, type Family, field, type HoldOptions, LASTING } from './rule-parts.ts';
+import { chain, FACT, FAMILIES, type HoldOptions, LASTING, payloadField, type RuleFamily } from './rule-parts.ts';
 
 /**
  * Returns the chains that count packets. A fence lacks the capability to read nft counters, so the chains count with
@@ -25,9 +25,9 @@ export function counterChains(port: number): readonly string[] {
 }
 
 export function orderChains(port: number): readonly string[] {
-  const on = (order: number, action: string) => `${field(ORDER_AT, 1)} ${order} ${action}`;
+  const on = (order: number, action: string) => `${payloadField(ORDER_AT, 1)} ${order} ${action}`;
   const fact = (verb: string, name: string) => `${verb} @${name}_${port} { ${FACT} }`;
-  const aboutMembers = ({ ip, v }: Family) => {
+  const aboutMembers = ({ ip, v }: RuleFamily) => {
     const change = (verb: string, name: string) => `${verb} @${name}${v}_${port} { ${ip} daddr }`;
     const hasNoMarks = `${ip} daddr != @marking${v}_${port}`;
     return [
@@ -41,8 +41,9 @@ export function orderChains(port: number): readonly string[] {
       ...['members', 'marking', 'away_peers', 'tagged'].map((name) => on(ORDER.removeMember, change('delete', name))),
     ];
   };
-  const write = (note: Note) => ['delete', 'add'].map((verb) => `${verb} @${note}_${port} { ${FACT} : meta mark }`);
-  const writeNumber = (note: Note) => ['jump number_to_mark', ...write(note)];
+  const write = (note: KernelNote) =>
+    ['delete', 'add'].map((verb) => `${verb} @${note}_${port} { ${FACT} : meta mark }`);
+  const writeNumber = (note: KernelNote) => ['jump number_to_mark', ...write(note)];
   const notes = NOTES.flatMap((note) => [
     ...writeNumber(note).map((action) => on(writeOrder(note), action)),
     on(testOrder(note), `meta mark set ${FACT} map @${note}_${port} goto test_bits`),
@@ -81,9 +82,12 @@ export function orderChains(port: number): readonly string[] {
 }
 
 export function sharedOrderChains({ fences }: HoldOptions): readonly string[] {
-  const bits = Array.from({ length: NUMBER_BITS }, (_, bit) => ({ byte: field(NUMBER_AT + bit, 1), value: 2 ** bit }));
+  const bits = Array.from({ length: NUMBER_BITS }, (_, bit) => ({
+    byte: payloadField(NUMBER_AT + bit, 1),
+    value: 2 ** bit,
+  }));
   return [
-    chain('orders', [...fences.map(({ port }) => `${field(PORT_AT, 2)} ${port} goto orders_${port}`), 'accept']),
+    chain('orders', [...fences.map(({ port }) => `${payloadField(PORT_AT, 2)} ${port} goto orders_${port}`), 'accept']),
     chain('number_to_mark', [
       'meta mark set 0x0',
       ...bits.map(({ byte, value }) => `${byte} 1 meta mark set meta mark | ${value}`),

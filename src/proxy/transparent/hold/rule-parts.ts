@@ -6,7 +6,7 @@ export const FAMILIES = [
   { ip: 'ip', v: 4 },
   { ip: 'ip6', v: 6 },
 ] as const;
-export type Family = (typeof FAMILIES)[number];
+export type RuleFamily = (typeof FAMILIES)[number];
 
 export interface HeldFence {
   readonly port: number;
@@ -76,7 +76,7 @@ export function expiring(timeout: string): string {
 export const LASTING = '3650d';
 
 /** Returns the nft expression for a range of bytes in a datagram's payload. */
-export function field(at: number, bytes: number): string {
+export function payloadField(at: number, bytes: number): string {
   return `@th,${8 * (UDP_HEADER_BYTES + at)},${8 * bytes}`;
 }
 

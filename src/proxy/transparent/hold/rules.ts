@@ -18,8 +18,6 @@ import {
   expiring,
   FACT,
   FAMILIES,
-  type Family,
-  field,
   type HeldFence,
   type HoldOptions,
   heldMark,
@@ -27,6 +25,8 @@ import {
   kernelPathMark,
   LASTING,
   MEMBER_TIMEOUT,
+  payloadField,
+  type RuleFamily,
   section,
   set,
 } from './rule-parts.ts';
@@ -111,8 +111,8 @@ export function holdRules(options: HoldOptions): HoldRules {
   const kernelPaths = fences.map((fence) => kernelPathRules(fence, options.sendsDscp));
   const drain = each(({ port }) => `ct mark ${heldMark(port)} jump drain_${port}`);
   const ofFence = `meta l4proto udp meta skuid ${uids}`;
-  const isOrder = `meta mark { ${toFence}, ${markText(options.marks.toRules)} } ${ofFence} ${field(0, 4)} ${MAGIC}`;
-  const isOlderTest = `${field(0, 8)} ${SELF_TEST_START} ${field(SELF_TEST_MAGIC_AT, 4)} != ${MAGIC}`;
+  const isOrder = `meta mark { ${toFence}, ${markText(options.marks.toRules)} } ${ofFence} ${payloadField(0, 4)} ${MAGIC}`;
+  const isOlderTest = `${payloadField(0, 8)} ${SELF_TEST_START} ${payloadField(SELF_TEST_MAGIC_AT, 4)} != ${MAGIC}`;
   return {
     sets: fences.flatMap(({ port }) => setsOf(port)).join(''),
     chains: [
@@ -219,7 +219,7 @@ function fallbackChains(fence: HeldFence, sendsDscp: boolean): readonly string[]
  */
 function passingChains({ port, failOpen }: HeldFence, sendsDscp: boolean): readonly string[] {
   const is = (fact: string) => `${FACT} @${fact}_${port}`;
-  const both = (rules: (family: Family) => readonly string[]) => FAMILIES.flatMap(rules);
+  const both = (rules: (family: RuleFamily) => readonly string[]) => FAMILIES.flatMap(rules);
   // `translating` means that the fence adds the cluster label for the app. Frames that bypass the fence are then
   // unlabelled, and only a DSCP mark can tell the peers to expect that. So if DSCP marks are unavailable, no frame may
   // bypass a translating fence.
@@ -264,7 +264,7 @@ function passingChains({ port, failOpen }: HeldFence, sendsDscp: boolean): reado
       // The local app uses no cluster label and would drop a labelled datagram, so reject the datagram. The ICMP error
       // carries the DSCP mark `away`, which tells the sender that the local fence is down. The sender's later datagrams
       // then bypass its own fence, and arrive unlabelled.
-      `${is('unlabelled')} meta l4proto udp ${field(0, 1)} ${LABEL_TYPE} reject with icmpx admin-prohibited`,
+      `${is('unlabelled')} meta l4proto udp ${payloadField(0, 1)} ${LABEL_TYPE} reject with icmpx admin-prohibited`,
       `goto held_${port}`,
     ]),
     chain(

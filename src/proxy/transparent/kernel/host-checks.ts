@@ -132,7 +132,7 @@ export function refuseOtherTable(ruleset: string, fences: readonly Pick<FencePor
 }
 
 /** Whether the rule's fwmark condition matches `mark`, ignoring any `not`. */
-export function selects({ fwmark, fwmask = '0xffffffff' }: IpRule, mark: number): boolean {
+export function matchesMark({ fwmark, fwmask = '0xffffffff' }: IpRule, mark: number): boolean {
   return fwmark === undefined || ((mark ^ Number(fwmark)) & Number(fwmask)) === 0;
 }
 
@@ -167,8 +167,9 @@ export function refuseRouting(
   routes: readonly IpRoute[],
 ): string | undefined {
   const tool = `ip ${family}`;
-  const takesOurMark = (one: IpRule) => Object.values(marks).some((mark) => selects(one, mark) !== selects(one, 0));
-  const takesOurRoute = (one: IpRule) => one.table === `${ROUTE_TABLE}` && ('not' in one || selects(one, 0));
+  const takesOurMark = (one: IpRule) =>
+    Object.values(marks).some((mark) => matchesMark(one, mark) !== matchesMark(one, 0));
+  const takesOurRoute = (one: IpRule) => one.table === `${ROUTE_TABLE}` && ('not' in one || matchesMark(one, 0));
   const rule = rules.find((one) => !isOwnRule(one) && (takesOurMark(one) || takesOurRoute(one)));
   if (rule !== undefined) {
     const what = takesOurMark(rule) ? `matches fwmark ${rule.fwmark}` : `looks up table ${ROUTE_TABLE}`;

@@ -6,7 +6,7 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { networkInterfaces } from 'node:os';
 import { type Cidr, createAdmission, NO_ADMISSION_RULES } from '../../../core/policy/admission.ts';
-import { type IpRoute, type IpRule, isRouteToLoopback, LOCAL_TABLE, selects } from './host-checks.ts';
+import { type IpRoute, type IpRule, isRouteToLoopback, LOCAL_TABLE, matchesMark } from './host-checks.ts';
 import { HOST_LAYOUT, markText } from './layout.ts';
 import { type FamilyFlag, TABLE } from './rules.ts';
 
@@ -21,7 +21,7 @@ export function isOwnHostRule({ fwmark, fwmask, table }: IpRule): boolean {
 /** Returns the first routing rule of another program that could divert the app's marked packets away from the fence. */
 function firstRival(rules: readonly IpRule[]): IpRule | undefined {
   const others = rules.filter((rule) => !isOwnHostRule(rule) && rule.table !== LOCAL_TABLE);
-  return others.find((rule) => 'not' in rule || selects(rule, marks.toFence));
+  return others.find((rule) => 'not' in rule || matchesMark(rule, marks.toFence));
 }
 
 /**
@@ -47,7 +47,7 @@ export function findRoutingClash(
     `another program's routing rule ${what} (\`ip ${family} rule\`, preference ${rule.priority})`;
   for (const rule of rules.filter((one) => !isOwnHostRule(one))) {
     if (rule.table === `${ROUTE_TABLE}`) return named(rule, `looks up table ${ROUTE_TABLE}, which the fence needs`);
-    const mark = [marks.toFence, marks.fence].find((one) => selects(rule, one) !== selects(rule, 0));
+    const mark = [marks.toFence, marks.fence].find((one) => matchesMark(rule, one) !== matchesMark(rule, 0));
     if (mark === undefined) continue;
     const condition = [rule.fwmark, rule.fwmask].filter(Boolean).join('/');
     return named(rule, `matches fwmark ${condition}, which also matches the fence's mark ${markText(mark)}`);

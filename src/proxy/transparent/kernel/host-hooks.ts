@@ -10,7 +10,7 @@
 import { chain, hookChain, IS_SYN, portSet } from '../hold/rule-parts.ts';
 import type { HoldRules } from '../hold/rules.ts';
 import { HOST_LAYOUT, markTexts } from './layout.ts';
-import { gossipPorts, listeningPorts, ownPorts, type Ports, TCP_OR_UDP } from './ports.ts';
+import { allGossipPorts, listeningPorts, ownPorts, type Ports, TCP_OR_UDP } from './ports.ts';
 
 export interface HostFence extends Ports {
   readonly appUid?: number | undefined;
@@ -26,7 +26,7 @@ const QUOTED_PORT_AT = { icmp: 8 * (8 + 20 + 2), icmpv6: 8 * (8 + 40 + 2) } as c
 export function hostHooks(fences: readonly HostFence[], uid: number, hold: HoldRules): string {
   const { toFence, asPeer, fence } = markTexts(HOST_LAYOUT.marks);
   const own = ownPorts(fences);
-  const all = gossipPorts(fences);
+  const all = allGossipPorts(fences);
   const hasOurMark = `ct mark { ${[toFence, asPeer, fence, ...hold.connectionMarks].join(', ')} }`;
   const fromApps = fences.map(
     ({ port, peerPorts, appUid }) => `th dport ${portSet([port, ...peerPorts])} meta skuid ${appUid}`,

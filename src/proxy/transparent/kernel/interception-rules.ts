@@ -13,7 +13,7 @@ import { chain } from '../hold/rule-parts.ts';
 import type { HoldRules } from '../hold/rules.ts';
 import { HOST_LAYOUT, markTexts, POD_LAYOUT } from './layout.ts';
 import { IS_PROBE, IS_TAKEN } from './port-watch-rules.ts';
-import { countAndDrop, gossipPorts, type Ports, TCP_OR_UDP } from './ports.ts';
+import { allGossipPorts, countAndDrop, type Ports, TCP_OR_UDP } from './ports.ts';
 
 /**
  * The prefix of the nftables comment that records which fence a rule belongs to. The full comment is `ringfence
@@ -108,7 +108,7 @@ function outboundUdpChain(options: Interception): string {
     returnIfLocal(options),
     ...hold.outputUdp,
     ...fences.map(({ port }) => `udp sport ${port} meta mark set ${marks.toFence} return`),
-    `udp dport ${gossipPorts(fences)} meta mark set ${marks.toFence}`,
+    `udp dport ${allGossipPorts(fences)} meta mark set ${marks.toFence}`,
   ]);
 }
 
@@ -119,7 +119,7 @@ function outboundUdpChain(options: Interception): string {
 function outboundTcpChain(options: Interception): string {
   const { fences, uid, marksSockets, hold } = options;
   const { toFence, asPeer, fence } = marksOf(options);
-  const ports = gossipPorts(fences);
+  const ports = allGossipPorts(fences);
   const ofFence = (isFence: string) => [
     `${isFence} meta mark ${asPeer} ct mark set ${asPeer} return`,
     // Set this conntrack mark only on connections that the fence dials. A connection that the fence accepts from the
@@ -188,7 +188,7 @@ function byFence(
   if (fences.length === 1) return fences.map(actionOf);
   return [
     ...fences.map((fence) => `${TCP_OR_UDP} th sport ${fence.port} ${actionOf(fence)}`),
-    ...fences.map((fence) => `${TCP_OR_UDP} th dport ${gossipPorts([fence])} ${actionOf(fence)}`),
+    ...fences.map((fence) => `${TCP_OR_UDP} th dport ${allGossipPorts([fence])} ${actionOf(fence)}`),
     ...otherwise,
   ];
 }

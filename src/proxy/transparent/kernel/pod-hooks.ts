@@ -16,7 +16,7 @@ import { chain, FAMILIES, hookChain, portSet } from '../hold/rule-parts.ts';
 import type { HoldRules } from '../hold/rules.ts';
 import { markText, POD_LAYOUT, UNKNOWN_ADDRESS_MARK } from './layout.ts';
 import { IS_TAKEN } from './port-watch-rules.ts';
-import { countAndDrop, gossipPorts, listeningPorts, ownPorts, type Ports, TCP_OR_UDP } from './ports.ts';
+import { allGossipPorts, countAndDrop, listeningPorts, ownPorts, type Ports, TCP_OR_UDP } from './ports.ts';
 
 export interface PodHookOptions {
   readonly fences: readonly Ports[];
@@ -44,7 +44,7 @@ function isInboundGossip(fences: readonly Ports[]): readonly string[] {
     `udp dport ${listeningPorts(fences)}`,
     `tcp dport ${listeningPorts(fences)}`,
     `udp sport ${ownPorts(fences)}`,
-    `tcp sport ${gossipPorts(fences)}`,
+    `tcp sport ${allGossipPorts(fences)}`,
   ];
 }
 
@@ -90,14 +90,14 @@ function outboundHooks({ fences, isTrial }: PodHookOptions, hold: HoldRules): re
   return [
     hookChain('untracked_out', 'filter hook output priority raw', [
       ...trialLimit,
-      ...untracked(ownPorts(fences), gossipPorts(fences)),
+      ...untracked(ownPorts(fences), allGossipPorts(fences)),
       ...hold.untrackedOutput,
     ]),
     hookChain('pod_out', 'route hook output priority mangle', [
       ...trialLimit,
       'meta l4proto udp goto out_udp',
       `tcp sport ${ownPorts(fences)} goto out_tcp`,
-      `tcp dport ${gossipPorts(fences)} goto out_tcp`,
+      `tcp dport ${allGossipPorts(fences)} goto out_tcp`,
     ]),
   ];
 }
@@ -129,7 +129,7 @@ function unknownAddressGuard(fences: readonly Ports[], hold: HoldRules): readonl
     const matches = [
       `${TCP_OR_UDP} th dport ${fence.port}`,
       `udp sport ${fence.port}`,
-      `tcp sport ${gossipPorts([fence])}`,
+      `tcp sport ${allGossipPorts([fence])}`,
     ];
     return [
       `${TCP_OR_UDP} th dport ${fence.proxyPort} ${drop}`,

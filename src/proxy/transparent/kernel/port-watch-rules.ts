@@ -7,9 +7,9 @@
  *
  * port-watch.ts sends probe SYNs through the rules, and queries them for the result.
  */
-import { chain, expiring, FACT, field, hookChain, IS_SYN, set } from '../hold/rule-parts.ts';
+import { chain, expiring, FACT, hookChain, IS_SYN, payloadField, set } from '../hold/rule-parts.ts';
 import { IS_FOR_POD } from './own-addresses.ts';
-import { gossipPorts, ownPorts, type Ports } from './ports.ts';
+import { allGossipPorts, ownPorts, type Ports } from './ports.ts';
 
 /**
  * The TCP sequence numbers that identify the two kinds of probe SYN. The rules drop a `nat` probe right after NAT, and
@@ -59,7 +59,7 @@ export const PORT_WATCH_SETS = [
  * real gossip.
  */
 export function portWatchChains(fences: readonly Ports[], isHost: boolean): string {
-  const asks = (question: string) => `${field(0, 8)} 0x${Buffer.from(question).toString('hex')}`;
+  const asks = (question: string) => `${payloadField(0, 8)} 0x${Buffer.from(question).toString('hex')}`;
   const isFree = `${FACT} != @probe_taken ${FACT} != @gossip_taken`;
   const ofGossip = (ports: string) => (isHost ? [] : [`meta l4proto tcp ct original proto-dst ${ports} ${AFTER_NAT}`]);
   const isLocal = isHost ? ['fib daddr type local'] : IS_FOR_POD;
@@ -76,7 +76,7 @@ export function portWatchChains(fences: readonly Ports[], isHost: boolean): stri
     chain('watch_syn_out', [
       `${IS_PROBE} ${AFTER_NAT}`,
       `${isProbe(PROBE.nat)} drop`,
-      ...ofGossip(gossipPorts(fences)),
+      ...ofGossip(allGossipPorts(fences)),
     ]),
     chain('watch_syn_in', [`iif "lo" ${IS_PROBE} goto probe_in`, ...ofGossip(ownPorts(fences))]),
     // Ringfence's rules never assign a socket to a probe SYN. So if a probe has a socket, another program's tproxy rule

@@ -17,7 +17,7 @@ export function ownPorts(fences: readonly Ports[]): string {
 }
 
 /** The ports that the apps and their peers gossip on. */
-export function gossipPorts(fences: readonly Ports[]): string {
+export function allGossipPorts(fences: readonly Ports[]): string {
   return portSet(fences.flatMap(({ port, peerPorts }) => [port, ...peerPorts]));
 }
 

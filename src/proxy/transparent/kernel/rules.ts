@@ -38,7 +38,7 @@ import { HOST_LAYOUT, type Layout, markText, POD_LAYOUT } from './layout.ts';
 import { addOwnAddresses, OWN_ADDRESS_SETS } from './own-addresses.ts';
 import { podHooks } from './pod-hooks.ts';
 import { PORT_WATCH_SETS, portWatchChains } from './port-watch-rules.ts';
-import { counterOf, gossipPorts } from './ports.ts';
+import { allGossipPorts, counterOf } from './ports.ts';
 import { type PortsWithRing, ringPortComments } from './ring-ports.ts';
 
 /** The settings of one fence that the rules depend on. */
@@ -326,7 +326,7 @@ function holdOf(options: InterceptOptions): HoldRules {
   const { fences, uid, marksSockets = false, without } = options;
   const held = fences.map((fence) => ({
     port: fence.port,
-    gossipPorts: gossipPorts([fence]),
+    gossipPorts: allGossipPorts([fence]),
     failOpen: fence.whenDown === 'open',
     ringTag: fence.ringTag,
   }));

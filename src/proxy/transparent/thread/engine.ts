@@ -17,7 +17,7 @@ import {
 } from '../../contract.ts';
 import { createNonces } from '../kernel/self-test.ts';
 import type { Family } from '../syscalls.ts';
-import type { FenceStart, FromFence, FromWorker, ToFence, ToWorker } from './messages.ts';
+import type { EngineFenceStart, FromFence, FromWorker, ToFence, ToWorker } from './messages.ts';
 
 export interface LinuxEngine {
   /**
@@ -29,7 +29,7 @@ export interface LinuxEngine {
    * Opens a fence in the thread. Call `ready` on the result to learn whether that succeeded. The thread keeps a copy of
    * `pods`.
    */
-  open(events: EngineFenceEvents, start: FenceStart, pods?: PodDirectory): EngineFence;
+  open(events: EngineFenceEvents, start: EngineFenceStart, pods?: PodDirectory): EngineFence;
 }
 
 /** Creates the engine, without starting its thread. */
@@ -147,7 +147,7 @@ export class EngineFence {
   #testing: Promise<RuleProblems> | undefined;
   #closed: Promise<void> | undefined;
 
-  constructor(home: FenceHome, events: EngineFenceEvents, start: FenceStart) {
+  constructor(home: FenceHome, events: EngineFenceEvents, start: EngineFenceStart) {
     this.#home = home;
     this.#events = events;
     this.#opened = new Promise((resolve, reject) => {

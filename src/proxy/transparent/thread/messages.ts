@@ -24,7 +24,7 @@ import type { TransparentOptions } from '../options.ts';
 import type { Family } from '../syscalls.ts';
 
 /** The data that the engine thread needs to open a fence. */
-export interface FenceStart
+export interface EngineFenceStart
   extends SharedMemory,
     Pick<WorkerOptions, 'label' | 'queues' | 'peersBuffer' | 'peers' | 'waits' | 'floodPacketsPerSecond'>,
     Pick<TransparentOptions, 'proxyPort' | 'port' | 'tcpSource' | 'hold' | 'marks'> {
@@ -46,7 +46,7 @@ export interface FenceStart
 /** Messages from the main thread to one fence in the engine thread. */
 export type ToFence =
   /** The reply is `ready` or `failed`. */
-  | { readonly type: 'open'; readonly start: FenceStart }
+  | { readonly type: 'open'; readonly start: EngineFenceStart }
   /** Once the fence has applied the rules, it replies with a `rules` message that has the same revision. */
   | { readonly type: 'rules'; readonly revision: number; readonly rules: FenceRules }
   /**
@@ -165,7 +165,7 @@ const flagOf = (value: number): boolean | undefined => (value === UNKNOWN ? unde
  * The status of a fence, in memory that both threads read and write. Reading it needs no message, and each access is
  * atomic.
  */
-export class FenceStatus {
+export class SharedFenceStatus {
   readonly #words: Int32Array;
 
   constructor({ statusBuffer }: Pick<SharedMemory, 'statusBuffer'>) {

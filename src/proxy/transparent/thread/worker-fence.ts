@@ -33,7 +33,7 @@ import type { Syscalls } from '../syscalls.ts';
 import type { RawIo } from '../tcp/raw-socket.ts';
 import type { DatagramBatches } from '../udp/batch.ts';
 import type { Loop } from './loop.ts';
-import { clockFrom, type FenceStart, FenceStatus, type FromFence, STATUS } from './messages.ts';
+import { clockFrom, type EngineFenceStart, type FromFence, SharedFenceStatus, STATUS } from './messages.ts';
 import { type PacedReports, paceReports } from './paced-reports.ts';
 
 /** The rate limit on reports to the main thread. Failed dials and finished exchanges each have their own. */
@@ -52,9 +52,9 @@ export interface WorkerThread {
 
 export interface WorkerFence {
   readonly thread: WorkerThread;
-  readonly start: FenceStart;
+  readonly start: EngineFenceStart;
   readonly context: FenceContext;
-  readonly status: FenceStatus;
+  readonly status: SharedFenceStatus;
   /**
    * During a flood, this guard makes the kernel drop most foreign packets at the fence's UDP sockets. Stop the guard
    * before closing the sockets.
@@ -83,12 +83,12 @@ export interface WorkerFence {
  */
 export function createWorkerFence(
   thread: WorkerThread,
-  start: FenceStart,
+  start: EngineFenceStart,
   post: (message: FromFence) => void,
   onWaiting: () => void,
 ): WorkerFence {
   const now = clockFrom(start.clockOffsetMs);
-  const status = new FenceStatus(start);
+  const status = new SharedFenceStatus(start);
   const isReported = createRejectionSampler((address) => rules.admission.admits(address));
   const reports = paceReports<Rejection>(thread.loop.timers, (rejection) => post({ type: 'rejection', rejection }));
   const peers = createPeerTable(start.peersBuffer, start.peers);

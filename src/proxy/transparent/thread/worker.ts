@@ -12,7 +12,7 @@ import { RawIo } from '../tcp/raw-socket.ts';
 import { createDatagramBatches } from '../udp/batch.ts';
 import { type FenceSockets, openSockets } from './fence-sockets.ts';
 import { Loop } from './loop.ts';
-import type { FenceStart, FromFence, FromWorker, ToWorker } from './messages.ts';
+import type { EngineFenceStart, FromFence, FromWorker, ToWorker } from './messages.ts';
 import { createWorkerFence, type WorkerFence, type WorkerThread } from './worker-fence.ts';
 
 /**
@@ -154,7 +154,7 @@ class EngineWorker {
     }
   }
 
-  #open(number: number, start: FenceStart): void {
+  #open(number: number, start: EngineFenceStart): void {
     const post = (message: FromFence) => this.#post({ ...message, fence: number });
     try {
       const { calls } = this.#thread;

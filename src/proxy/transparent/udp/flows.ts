@@ -28,7 +28,7 @@ export class Flows {
   readonly #inbound = new FlowTable();
   readonly #outbound = new FlowTable();
   #revision = UNCLEAR;
-  #lastInbound: Flow | undefined;
+  #lastInbound: DatagramFlow | undefined;
 
   constructor(local: LocalAddresses) {
     this.#local = local;
@@ -56,7 +56,7 @@ export class Flows {
    * Returns the flow of a datagram. `sourceAt` and `destinationAt` are the byte offsets of its two sockaddrs in
    * `memory`. Both sockaddrs must be IPv4 or IPv6. `words` is a view of the same memory.
    */
-  find(memory: Buffer, words: Int32Array, sourceAt: number, destinationAt: number): Flow {
+  find(memory: Buffer, words: Int32Array, sourceAt: number, destinationAt: number): DatagramFlow {
     const source = sourceAt >> 2;
     const destination = destinationAt >> 2;
     const inbound = this.#inbound.find(words, source);
@@ -73,12 +73,12 @@ export class Flows {
     return this.#learn(new SocketAddress(memory, sourceAt), new SocketAddress(memory, destinationAt));
   }
 
-  #learn(source: SocketAddress, destination: SocketAddress): Flow {
+  #learn(source: SocketAddress, destination: SocketAddress): DatagramFlow {
     const local = this.#local;
     const inbound = local.inbound(source.address, destination.address);
     this.#revision = local.revision();
     const clear = local.has(source.address) !== local.has(destination.address);
-    const flow = new Flow(source, destination, inbound, clear ? this.#revision : UNCLEAR);
+    const flow = new DatagramFlow(source, destination, inbound, clear ? this.#revision : UNCLEAR);
     if (clear) (inbound ? this.#inbound : this.#outbound).add(flow);
     if (clear && inbound) this.#lastInbound = flow;
     return flow;
@@ -86,7 +86,7 @@ export class Flows {
 }
 
 /** The datagrams in one direction between a peer's address and port and a local address and port. */
-export class Flow implements Listed<Flow> {
+export class DatagramFlow implements Listed<DatagramFlow> {
   readonly inbound: boolean;
   readonly remote: SocketAddress;
   readonly own: SocketAddress;
@@ -104,10 +104,10 @@ export class Flow implements Listed<Flow> {
   readonly revision: number;
   /** Only the FlowTable that contains this flow may change the following fields. */
   hash = 0;
-  next: Flow | undefined;
+  next: DatagramFlow | undefined;
   linked = false;
-  before: Flow | undefined;
-  after: Flow | undefined;
+  before: DatagramFlow | undefined;
+  after: DatagramFlow | undefined;
 
   constructor(source: SocketAddress, destination: SocketAddress, inbound: boolean, revision: number) {
     this.inbound = inbound;
@@ -179,12 +179,12 @@ const FIRST_BUCKETS = 64;
  * choose their addresses and could otherwise force collisions.
  */
 class FlowTable {
-  readonly #order = new LinkedList<Flow>();
-  #buckets: (Flow | undefined)[] = new Array(FIRST_BUCKETS).fill(undefined);
+  readonly #order = new LinkedList<DatagramFlow>();
+  #buckets: (DatagramFlow | undefined)[] = new Array(FIRST_BUCKETS).fill(undefined);
   readonly #keys = randomFillSync(new Int32Array(IN6_WORDS)).map((key) => key | 1);
 
   /** Returns the flow that has the sockaddr at word `at` as its remote address. */
-  find(words: Int32Array, at: number): Flow | undefined {
+  find(words: Int32Array, at: number): DatagramFlow | undefined {
     const hash = this.#hash(words, at);
     let flow = this.#buckets[hash & (this.#buckets.length - 1)];
     while (flow !== undefined && !(flow.hash === hash && isSameAddress(words, at, flow.remote))) flow = flow.next;
@@ -195,7 +195,7 @@ class FlowTable {
    * Adds a flow. If an existing flow has the same remote address, the new flow replaces it. Otherwise, if the table is
    * full, the least recently used flow is evicted.
    */
-  add(flow: Flow): void {
+  add(flow: DatagramFlow): void {
     const { words } = flow.remote;
     const leaves = this.find(words, 0) ?? (this.#order.size >= FLOWS_MAX ? this.#order.first : undefined);
     if (leaves !== undefined) this.#remove(leaves);
@@ -206,11 +206,11 @@ class FlowTable {
   }
 
   /** Marks a flow as the most recently used. */
-  touch(flow: Flow): void {
+  touch(flow: DatagramFlow): void {
     this.#order.moveToEnd(flow);
   }
 
-  #remove(flow: Flow): void {
+  #remove(flow: DatagramFlow): void {
     const bucket = flow.hash & (this.#buckets.length - 1);
     let before = this.#buckets[bucket];
     if (before === flow) this.#buckets[bucket] = flow.next;
@@ -237,7 +237,7 @@ class FlowTable {
     return (hash ^ (hash >>> 15)) | 0;
   }
 
-  #link(flow: Flow): void {
+  #link(flow: DatagramFlow): void {
     const bucket = flow.hash & (this.#buckets.length - 1);
     flow.next = this.#buckets[bucket];
     this.#buckets[bucket] = flow;

@@ -17,7 +17,7 @@ import { EPOLLIN, type Family, IP_RECVORIGDSTADDR, IPV6_RECVORIGDSTADDR, SOL_IP,
 import type { WorkerFence } from '../thread/worker-fence.ts';
 import { QueuedDatagram } from './backlog.ts';
 import { BATCH_SIZE, CONTROL_BYTES, type ReceiveBatch } from './batch.ts';
-import { type Flow, Flows, isIpAddress, SocketAddress } from './flows.ts';
+import { type DatagramFlow, Flows, isIpAddress, SocketAddress } from './flows.ts';
 import { packetBytes, swapped } from './headers.ts';
 import { PacketSender, type SenderEvents } from './sender.ts';
 
@@ -162,7 +162,7 @@ export class PacketPath implements SenderEvents {
    * copy it. Using fields avoids allocating a closure for each datagram.
    */
   #current = 0;
-  #currentFlow: Flow | undefined;
+  #currentFlow: DatagramFlow | undefined;
   #currentSender: Sender | undefined;
   #arrivedMs = 0;
 
@@ -185,7 +185,7 @@ export class PacketPath implements SenderEvents {
    * receives them. The replies therefore go to a separate PacketGate (`beside`), so that the fence does not assume that
    * the app knows those broadcasts.
    */
-  #gateOf({ inbound, to }: Flow): PacketGate {
+  #gateOf({ inbound, to }: DatagramFlow): PacketGate {
     if (!inbound) return this.#gates.outbound;
     return to.port === this.#options.port ? this.#gates.inbound : this.#gates.beside;
   }
@@ -215,12 +215,12 @@ export class PacketPath implements SenderEvents {
     return true;
   }
 
-  onSent({ inbound }: Flow): void {
+  onSent({ inbound }: DatagramFlow): void {
     if (inbound) this.#inbound++;
     else this.#outbound++;
   }
 
-  onFailed({ inbound, to }: Flow, bytes: number, reason: DropReason, errno: string): void {
+  onFailed({ inbound, to }: DatagramFlow, bytes: number, reason: DropReason, errno: string): void {
     const context = this.#context;
     context.counters.dropped(reason === 'peer_unreachable' && inbound ? 'app_unreachable' : reason);
     if (!this.#faults.take(context.now())) return;
@@ -284,7 +284,7 @@ export class PacketPath implements SenderEvents {
    * Sends the datagram with the changes that the filter (`gate`) made. If the filter produced a new body, this method
    * copies the new body over the original at `payloadAt`. It writes any label header in front of the body.
    */
-  #send(flow: Flow, gate: PacketGate, payloadAt: number, sender: Sender, nowMs: number): void {
+  #send(flow: DatagramFlow, gate: PacketGate, payloadAt: number, sender: Sender, nowMs: number): void {
     const { memory } = this.#options.received;
     const { header, prefixed } = gate;
     const length = prefixed ? gate.length + header.length : gate.length;
@@ -310,7 +310,7 @@ export class PacketPath implements SenderEvents {
    * Reports an unlabelled datagram from the app if adding the label would push it over the MTU. A datagram that is
    * already fragmented is not reported, because the label makes no difference to it.
    */
-  #foreseeLabel(flow: Flow, bytes: number, sender: Sender, atMs: number): void {
+  #foreseeLabel(flow: DatagramFlow, bytes: number, sender: Sender, atMs: number): void {
     const labelBytes = this.#gates.outbound.header.length;
     const mtu = sender.exceededMtu(flow, bytes + labelBytes, atMs);
     if (mtu === undefined) return;
@@ -323,7 +323,7 @@ export class PacketPath implements SenderEvents {
     this.#context.onLabelOverMtu?.({ atMs, peer: { address }, sizes: { bytes, labelBytes, mtu, roomBytes } });
   }
 
-  #isTest({ to: { address } }: Flow, payload: Uint8Array): boolean {
+  #isTest({ to: { address } }: DatagramFlow, payload: Uint8Array): boolean {
     const family = address === TEST_ADDRESSES[4] ? 4 : address === TEST_ADDRESSES[6] ? 6 : undefined;
     return family !== undefined && this.#options.onTestDatagram(family, payload);
   }
@@ -353,7 +353,7 @@ export class PacketPath implements SenderEvents {
     const { received } = this.#options;
     const at = received.payloadAt(this.#current);
     const bytes = Buffer.from(received.memory.subarray(at, at + received.lengthOf(this.#current)));
-    const flow = this.#currentFlow as Flow;
+    const flow = this.#currentFlow as DatagramFlow;
     const sender = this.#currentSender as Sender;
     const arrivedMs = this.#arrivedMs;
     return () => this.#again(flow, bytes, sender, arrivedMs);
@@ -363,7 +363,7 @@ export class PacketPath implements SenderEvents {
    * Filters and forwards a datagram that has waited for a peer lookup. The datagram is first copied back into the
    * receive batch's memory, which is unused between batches.
    */
-  #again(flow: Flow, bytes: Buffer, sender: Sender, arrivedMs: number): void {
+  #again(flow: DatagramFlow, bytes: Buffer, sender: Sender, arrivedMs: number): void {
     const { received } = this.#options;
     const nowMs = this.#context.now();
     const at = received.payloadAt(0);

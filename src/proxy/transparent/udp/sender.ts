@@ -23,7 +23,7 @@ import {
   type Syscalls,
 } from '../syscalls.ts';
 import { BATCH_SIZE, type DatagramBatches, type SendFailures } from './batch.ts';
-import type { Flow } from './flows.ts';
+import type { DatagramFlow } from './flows.ts';
 import { createFragmenter, fitsDatagram, MTU_EVERYWHERE, packetBytes, writeHeaders } from './headers.ts';
 
 /**
@@ -31,11 +31,11 @@ import { createFragmenter, fitsDatagram, MTU_EVERYWHERE, packetBytes, writeHeade
  * immediately, or at the latest during the next flush.
  */
 export interface SenderEvents {
-  onSent(flow: Flow): void;
+  onSent(flow: DatagramFlow): void;
   /** `bytes` is the length of the payload. */
-  onFailed(flow: Flow, bytes: number, reason: DropReason, errno: string): void;
+  onFailed(flow: DatagramFlow, bytes: number, reason: DropReason, errno: string): void;
   /** The datagram is larger than the route's MTU. `onSent` or `onFailed` is called as well. */
-  onOversize(flow: Flow): void;
+  onOversize(flow: DatagramFlow): void;
 }
 
 export class PacketSender implements SendFailures {
@@ -50,7 +50,7 @@ export class PacketSender implements SendFailures {
    * The flow and payload length of each datagram in the send batch. A length becomes FAILED when the kernel refuses the
    * datagram.
    */
-  readonly #flows: Flow[] = [];
+  readonly #flows: DatagramFlow[] = [];
   readonly #bytes = new Int32Array(BATCH_SIZE);
 
   /**
@@ -75,7 +75,7 @@ export class PacketSender implements SendFailures {
    * Sends a payload from the receive batch's memory. `at` is the payload's offset, and `bytes` is its length. This
    * method writes the headers in front of the payload. The caller must not change the payload until the next flush.
    */
-  send(flow: Flow, at: number, bytes: number, nowMs: number): void {
+  send(flow: DatagramFlow, at: number, bytes: number, nowMs: number): void {
     if (!fitsDatagram(this.#family, bytes)) {
       this.#events.onOversize(flow);
       this.#events.onFailed(flow, bytes, 'send_failed', 'EMSGSIZE');
@@ -95,7 +95,7 @@ export class PacketSender implements SendFailures {
   }
 
   /** Returns the MTU of the flow's route if a datagram with `bytes` of payload exceeds it, and undefined otherwise. */
-  exceededMtu(flow: Flow, bytes: number, nowMs: number): number | undefined {
+  exceededMtu(flow: DatagramFlow, bytes: number, nowMs: number): number | undefined {
     const whole = packetBytes(this.#family, bytes);
     // Small packets fit on every route, so skip the lookup.
     const mtu = whole <= MTU_EVERYWHERE ? undefined : this.#mtus.find(flow, nowMs);
@@ -108,7 +108,7 @@ export class PacketSender implements SendFailures {
     if (count === 0) return;
     const failed = count - sends.flush(this.#fd, this);
     for (let i = 0; i < count; i++) {
-      if (failed === 0 || this.#bytes[i] !== FAILED) this.#events.onSent(this.#flows[i] as Flow);
+      if (failed === 0 || this.#bytes[i] !== FAILED) this.#events.onSent(this.#flows[i] as DatagramFlow);
     }
   }
 
@@ -119,12 +119,12 @@ export class PacketSender implements SendFailures {
 
   onFailure(errno: string, first: number, count: number): void {
     for (let i = first; i < first + count; i++) {
-      this.#events.onFailed(this.#flows[i] as Flow, this.#bytes[i] as number, reasonOf(errno), errno);
+      this.#events.onFailed(this.#flows[i] as DatagramFlow, this.#bytes[i] as number, reasonOf(errno), errno);
       this.#bytes[i] = FAILED;
     }
   }
 
-  #fragment(flow: Flow, at: number, bytes: number, mtu: number): void {
+  #fragment(flow: DatagramFlow, at: number, bytes: number, mtu: number): void {
     // Flush first, to preserve the order of datagrams.
     this.flush();
     this.#events.onOversize(flow);
@@ -196,7 +196,7 @@ class RouteMtus {
   }
 
   /** Returns undefined if there is no route, or the kernel does not report its MTU. */
-  find({ to }: Flow, nowMs: number): number | undefined {
+  find({ to }: DatagramFlow, nowMs: number): number | undefined {
     const before = this.#known.get(to.address);
     if (before !== undefined && nowMs - before.atMs < REMEMBER_MS) return before.mtu;
     // Disconnect first. A socket keeps the source address of its first connection, which may no longer be local, or may

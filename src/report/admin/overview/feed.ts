@@ -15,7 +15,7 @@ export const LISTENERS_MAX = 32;
 export const LISTENERS_PER_CLIENT_MAX = 16;
 
 /** The interval between `time` events, which keep proxies from closing the stream. */
-export const HEARTBEAT_MS = 5_000;
+export const KEEPALIVE_MS = 5_000;
 
 /** A listener that has not read an event for this long is dropped. Nothing more is queued for it in the meantime. */
 export const STALLED_MS = 30_000;
@@ -98,7 +98,7 @@ export class OverviewFeed {
       return;
     }
     const listener: Listener = { client, out, edition: undefined, writtenMs: 0 };
-    if (this.#listeners.size === 0) this.#stopHeartbeat = every(this.#clock, HEARTBEAT_MS, () => this.#beat());
+    if (this.#listeners.size === 0) this.#stopHeartbeat = every(this.#clock, KEEPALIVE_MS, () => this.#beat());
     this.#listeners.add(listener);
     out.once('close', () => this.#drop(listener));
     out.on('drain', () => this.#catchUp(listener));

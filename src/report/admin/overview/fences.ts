@@ -1,6 +1,6 @@
 /** The parts of the overview that describe the fences themselves, and a gateway's pods. */
 
-import type { Marks } from '../../../control/adoption/readiness/marks.ts';
+import type { DscpArrivals } from '../../../control/adoption/readiness/marks.ts';
 import { spanText } from '../../../control/adoption/readiness/texts.ts';
 import type { FenceState } from '../../../control/fence/state.ts';
 import {
@@ -31,7 +31,7 @@ const PODS_MAX = 256;
  * Returns the fences' properties for display, such as their mode and allowed addresses. If the fences have different
  * values for a property, all of those values are listed.
  */
-export function factsOf(fences: readonly FenceState[], marks: Marks | undefined): RingOverview['facts'] {
+export function factsOf(fences: readonly FenceState[], marks: DscpArrivals | undefined): RingOverview['facts'] {
   const fact = (name: string, valuesOf: (fence: FenceState) => readonly string[]) => ({
     name,
     value: nameList(fences.flatMap(valuesOf)),
@@ -53,7 +53,7 @@ export function factsOf(fences: readonly FenceState[], marks: Marks | undefined)
  * Returns the fences' recent downtime, and the number of members whose DSCP marks arrive. Both concern the kernel
  * fallback, which handles gossip while a fence is down. They are shown even if there is no related finding.
  */
-function holdFacts(fences: readonly FenceState[], marks: Marks | undefined): RingOverview['facts'] {
+function holdFacts(fences: readonly FenceState[], marks: DscpArrivals | undefined): RingOverview['facts'] {
   const away = downtimeOf(fences);
   const arriving = marks?.arriving.length ?? 0;
   const members = arriving + (marks?.missing.length ?? 0);

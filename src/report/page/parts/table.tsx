@@ -2,7 +2,7 @@
 import type { ComponentChildren, VNode } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
 import type { Bounded } from '../../admin/overview/model.ts';
-import { count, number } from '../format.ts';
+import { groupedCount, groupedNumber } from '../format.ts';
 import { Name } from './text.tsx';
 
 /** The number of rows shown until the user expands the table. */
@@ -56,10 +56,10 @@ export function Table<Row>({ title, totalText, hint, columns, list, keyOf, query
     <section class="table" id={name.replaceAll(' ', '-')} aria-label={title}>
       <div class="bar">
         <h2>
-          {title} <span class="soft">{totalText ?? number(list.total)}</span>
+          {title} <span class="soft">{totalText ?? groupedNumber(list.total)}</span>
         </h2>
         <span class="soft" role="status">
-          {query !== '' && `${count(rows.length, 'row')} found`}
+          {query !== '' && `${groupedCount(rows.length, 'row')} found`}
         </span>
         <input
           type="search"
@@ -82,11 +82,11 @@ export function Table<Row>({ title, totalText, hint, columns, list, keyOf, query
       )}
       {rows.length > FIRST_ROWS && (
         <button type="button" class="aside" onClick={() => setShowsAll(!showsAll)}>
-          {showsAll ? `Show the first ${FIRST_ROWS}` : `Show all ${number(rows.length)}`}
+          {showsAll ? `Show the first ${FIRST_ROWS}` : `Show all ${groupedNumber(rows.length)}`}
         </button>
       )}
       {list.total > list.rows.length && (
-        <p class="aside soft">Only the first {number(list.rows.length)} rows are loaded and searched.</p>
+        <p class="aside soft">Only the first {groupedNumber(list.rows.length)} rows are loaded and searched.</p>
       )}
     </section>
   );

@@ -14,7 +14,7 @@ interface ClockProps {
   readonly children: ComponentChildren;
 }
 
-export function Clock({ skewMs, isRunning, children }: ClockProps): VNode {
+export function ClockProvider({ skewMs, isRunning, children }: ClockProps): VNode {
   const [nowMs, setNow] = useState(Date.now);
   useEffect(() => {
     const timer = isRunning ? setInterval(() => setNow(Date.now()), TICK_MS) : undefined;

@@ -2,7 +2,7 @@
 import type { VNode } from 'preact';
 import { useMemo } from 'preact/hooks';
 import type { MemberRow, OutsideCluster, RingOverview } from '../../admin/overview/model.ts';
-import { count, keepEnd, keepStart, labelWords, number } from '../format.ts';
+import { groupedCount, groupedNumber, keepEnd, keepStart, labelWords } from '../format.ts';
 import { OUTLINES } from '../parts/icon.tsx';
 import {
   CAPTION_CHARS_MAX,
@@ -39,7 +39,7 @@ export function Drawing({ ring: { living, ladder, outsideClusters }, members }: 
       class="drawing"
       viewBox={`${-HALF} ${-HALF} ${2 * HALF} ${2 * HALF}`}
       role="img"
-      aria-label={`A ring of ${count(living.total, 'member')}. The Members table lists them.`}
+      aria-label={`A ring of ${groupedCount(living.total, 'member')}. The Members table lists them.`}
     >
       <path class="fence own" data-line={ladder.stage} d={fencePath(members.length, foreignCount)} />
       <g stroke-width={dotRadius / 4}>{seated.map(({ member, seat }) => dotOf(member, seat, dotRadius))}</g>
@@ -48,7 +48,7 @@ export function Drawing({ ring: { living, ladder, outsideClusters }, members }: 
         seated.map(({ member, seat }) => <Caption key={memberKey(member)} member={member} seat={seat} />)
       ) : (
         <text class="total" y={8} text-anchor="middle">
-          {living.total === 0 ? '?' : number(living.total)}
+          {living.total === 0 ? '?' : groupedNumber(living.total)}
           <tspan x={0} dy={22}>
             members
           </tspan>
@@ -101,7 +101,7 @@ function Corner({ outside, corner }: { readonly outside: OutsideCluster; readonl
       <text x={x} y={Math.cos(angle) > 0 ? 6 - HALF : HALF - 10} text-anchor={x > 0 ? 'end' : 'start'}>
         {keepStart(cluster ?? 'no label', CORNER.labelCharsMax)}
         <tspan x={x} dy={LINE_HEIGHT}>
-          {letIn > 0 ? `allowed ${number(letIn)}×` : `rejected ${number(rejected)}×`}
+          {letIn > 0 ? `allowed ${groupedNumber(letIn)}×` : `rejected ${groupedNumber(rejected)}×`}
         </tspan>
       </text>
     </g>

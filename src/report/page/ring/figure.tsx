@@ -2,7 +2,7 @@
 import type { VNode } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
 import type { MemberRow, RingOverview } from '../../admin/overview/model.ts';
-import { count, labelWords, number } from '../format.ts';
+import { groupedCount, groupedNumber, labelWords } from '../format.ts';
 import { FOREIGN_TRAFFIC_ICONS, Icon } from '../parts/icon.tsx';
 import { Who } from '../parts/text.tsx';
 import { CORNERS, Drawing } from './drawing.tsx';
@@ -64,7 +64,9 @@ function Legend({ ring, members }: { readonly ring: RingOverview; readonly membe
     {
       ...FOREIGN_TRAFFIC_ICONS.rejected,
       meaning:
-        clusters > CORNERS ? `outside the ring, from ${count(clusters, 'cluster')}` : 'outside the ring (last hour)',
+        clusters > CORNERS
+          ? `outside the ring, from ${groupedCount(clusters, 'cluster')}`
+          : 'outside the ring (last hour)',
       total: ring.outsiders.total,
     },
     { ...FOREIGN_TRAFFIC_ICONS.none, meaning: 'more, not drawn', total: ring.living.total - members.length },
@@ -76,7 +78,7 @@ function Legend({ ring, members }: { readonly ring: RingOverview; readonly membe
         .map((entry) => (
           <li key={entry.meaning}>
             <Icon {...entry} />
-            {number(entry.total)} {entry.meaning}
+            {groupedNumber(entry.total)} {entry.meaning}
           </li>
         ))}
     </ul>

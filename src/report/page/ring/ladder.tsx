@@ -1,7 +1,7 @@
 /** The four stages, and the members that block the next one. */
 import type { ComponentChildren, VNode } from 'preact';
 import type { NextStep, RingOverview } from '../../admin/overview/model.ts';
-import { count } from '../format.ts';
+import { groupedCount } from '../format.ts';
 import { nextActionOf } from '../next-action.ts';
 import { ADVICE_ICONS, Icon, type IconProps } from '../parts/icon.tsx';
 import { FirstRows, Section, Sentences, Who } from '../parts/text.tsx';
@@ -56,7 +56,7 @@ export function Stages({
                   , entered <Ago time={since} />
                 </>
               )}
-              {fences > 0 && `, ${count(fences, 'fence')}`}
+              {fences > 0 && `, ${groupedCount(fences, 'fence')}`}
               <p>{does}</p>
               {next?.to === stage && <Step next={next} />}
             </div>

@@ -1,7 +1,7 @@
 /** Shows a merge: how to fix it, and how the foreign members joined. */
 import type { VNode } from 'preact';
 import type { Arrival, Merge, RemedyStep } from '../../admin/overview/model.ts';
-import { count } from '../format.ts';
+import { groupedCount } from '../format.ts';
 import { Command } from '../parts/command.tsx';
 import { VERDICT_ICONS } from '../parts/icon.tsx';
 import { FirstRows, Name, Section, Who } from '../parts/text.tsx';
@@ -37,7 +37,7 @@ export function Remedy({ merge: { remedy }, isNextAction }: RemedyProps): VNode 
 
 function summaryOf(shown: number, later: number): string {
   if (later === 0) return 'Details';
-  return shown === 0 ? 'Show how' : `Then finish the repair: ${count(later, 'more step')}`;
+  return shown === 0 ? 'Show how' : `Then finish the repair: ${groupedCount(later, 'more step')}`;
 }
 
 interface StepsProps {
@@ -66,7 +66,7 @@ interface ArrivalsProps {
   readonly isVerdict: boolean;
 }
 
-export function Arrivals({ merge, isVerdict }: ArrivalsProps): VNode {
+export function MergeArrivals({ merge, isVerdict }: ArrivalsProps): VNode {
   const mark = merge.certain ? MARKS.foreign : MARKS.doubtful;
   const head = isVerdict && merge.arrivals.total > 0 ? 'How the foreign members joined' : merge.head;
   return (

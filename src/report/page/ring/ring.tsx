@@ -14,9 +14,9 @@ import { Advance } from './advance.tsx';
 import { Figure } from './figure.tsx';
 import { ForeignTrafficSection } from './foreign-traffic.tsx';
 import { Stages, stageHeadingOf } from './ladder.tsx';
-import { Arrivals, Remedy } from './merge.tsx';
-import { Signals } from './signals.tsx';
-import { Members, Peers, UnknownPeers } from './tables.tsx';
+import { MergeArrivals, Remedy } from './merge.tsx';
+import { SignalList } from './signals.tsx';
+import { MembersSection, Peers, UnknownPeers } from './tables.tsx';
 
 interface RingProps {
   readonly ring: RingOverview;
@@ -27,7 +27,7 @@ interface RingProps {
   readonly demoCommand: string | undefined;
 }
 
-export function Ring({ ring, takesToken, isLive, isTrafficInBanner, demoCommand }: RingProps): VNode {
+export function RingSection({ ring, takesToken, isLive, isTrafficInBanner, demoCommand }: RingProps): VNode {
   const { merge, ladder } = ring;
   const competesWithDemo = demoCommand !== undefined && !merge?.remedy.steps.some(({ code }) => code === demoCommand);
   const offered = competesWithDemo ? undefined : nextActionOf(ring).kind;
@@ -38,13 +38,13 @@ export function Ring({ ring, takesToken, isLive, isTrafficInBanner, demoCommand 
   };
   return (
     <>
-      {ring.signals && <Signals signals={ring.signals} shown={textBesideSignals(ring)} />}
+      {ring.signals && <SignalList signals={ring.signals} shown={textBesideSignals(ring)} />}
       <Shortcuts ring={ring} />
       <Problems problems={ring.problems} />
       <div class="ring wrap">
         <div class="beside">
           <Figure ring={ring} onPick={find} />
-          {merge && <Arrivals merge={merge} isVerdict={ring.verdict.kind === 'merged'} />}
+          {merge && <MergeArrivals merge={merge} isVerdict={ring.verdict.kind === 'merged'} />}
           {ring.notes.length > 0 && <Notes ring={ring} />}
         </div>
         <div>
@@ -63,7 +63,7 @@ export function Ring({ ring, takesToken, isLive, isTrafficInBanner, demoCommand 
         </div>
       </div>
       <div class="wrap">
-        <Members list={ring.members} alive={ring.living.total} query={query} onQuery={setQuery} />
+        <MembersSection list={ring.members} alive={ring.living.total} query={query} onQuery={setQuery} />
         {ring.outsiders.total > 0 && <UnknownPeers list={ring.outsiders} />}
         <Peers list={ring.peers} />
         <Facts ring={ring} />

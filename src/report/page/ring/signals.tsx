@@ -18,7 +18,7 @@ interface SignalsProps {
   readonly shown: string;
 }
 
-export function Signals({ signals, shown }: SignalsProps): VNode {
+export function SignalList({ signals, shown }: SignalsProps): VNode {
   const details = signals
     .filter(needsAttention)
     .map((signal) => ({ name: signal.name, text: detailText(signal, shown) }))

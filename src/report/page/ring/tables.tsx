@@ -5,7 +5,7 @@
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import type { Bounded, LastTime, MemberRow, PeerRow, UnknownPeer } from '../../admin/overview/model.ts';
-import { labelWords, number } from '../format.ts';
+import { groupedNumber, labelWords } from '../format.ts';
 import { Icon } from '../parts/icon.tsx';
 import { type Column, type Search, Table } from '../parts/table.tsx';
 import { Name } from '../parts/text.tsx';
@@ -24,7 +24,7 @@ function heardColumn<Row>(timeOf: (row: Row) => LastTime): Column<Row> {
 
 function countColumn<Row>(title: string, countOf: (row: Row) => number): Column<Row> {
   const text = (row: Row) => (countOf(row) === 0 ? '' : String(countOf(row)));
-  return { title, text, cell: (row) => `${number(countOf(row))}×`, isUnsearched: true };
+  return { title, text, cell: (row) => `${groupedNumber(countOf(row))}×`, isUnsearched: true };
 }
 
 /** In a large ring, each fence is queried only every few minutes, so an old result is shown with its age. */
@@ -77,9 +77,10 @@ interface MembersProps extends Search {
   readonly alive: number;
 }
 
-export function Members({ alive, ...props }: MembersProps): VNode {
+export function MembersSection({ alive, ...props }: MembersProps): VNode {
   const gone = props.list.total - alive;
-  const totalText = gone > 0 ? `${number(alive)}, and ${number(gone)} dead or left` : number(alive);
+  const totalText =
+    gone > 0 ? `${groupedNumber(alive)}, and ${groupedNumber(gone)} dead or left` : groupedNumber(alive);
   return (
     <Table
       title="Members"

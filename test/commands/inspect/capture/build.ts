@@ -1,6 +1,6 @@
 /** Captures and packets made byte by byte, for the tests of this directory. */
 
-import type { CapturedFrame, CaptureFailure, Skipped } from '../../../../src/commands/inspect/capture/format.ts';
+import type { CapturedFrame, CaptureFailure, SkippedBlock } from '../../../../src/commands/inspect/capture/format.ts';
 import { createCaptureReader } from '../../../../src/commands/inspect/capture/reader.ts';
 import { parseAddress } from '../../../../src/core/protocol/address.ts';
 
@@ -164,7 +164,7 @@ export interface Read {
   readonly frames: readonly CapturedFrame[];
   readonly format: string | undefined;
   readonly failure: CaptureFailure | undefined;
-  readonly skipped: readonly Skipped[];
+  readonly skipped: readonly SkippedBlock[];
   readonly cutBytes: number;
 }
 

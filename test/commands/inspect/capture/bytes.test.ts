@@ -2,11 +2,11 @@
 
 import fc from 'fast-check';
 import t from 'tap';
-import { ByteQueue } from '../../../../src/commands/inspect/capture/bytes.ts';
+import { ChunkQueue } from '../../../../src/commands/inspect/capture/bytes.ts';
 import { chunked, PROPERTY } from '../../../property.ts';
 
 t.test('the queue gives bytes over chunks, and no more than there are', async (t) => {
-  const queue = new ByteQueue();
+  const queue = new ChunkQueue();
   t.equal(queue.peek(1), undefined);
   t.strictSame(queue.peek(0), new Uint8Array(0));
   queue.push(new Uint8Array(0));
@@ -30,7 +30,7 @@ t.test('property: any chunking and any steps give the bytes in order', async (t)
         fc.array(fc.nat(200), { maxLength: 8 }),
         fc.array(fc.integer({ min: 1, max: 40 }), { minLength: 1 }),
         (bytes, cuts, steps) => {
-          const queue = new ByteQueue();
+          const queue = new ChunkQueue();
           const out: number[] = [];
           let step = 0;
           const drain = () => {

@@ -1,6 +1,6 @@
 /** Whose marks arrive, what the ring would lose without them, and the note beside the step to `label`. */
 import t from 'tap';
-import { type Marks, marksOf, mergeMarks } from '../../../../src/control/adoption/readiness/marks.ts';
+import { type DscpArrivals, marksOf, mergeMarks } from '../../../../src/control/adoption/readiness/marks.ts';
 import { readiness } from '../../../../src/control/adoption/readiness/readiness.ts';
 import type { MarksReport, Situation } from '../../../../src/control/adoption/readiness/situation.ts';
 import { membersText } from '../../../../src/control/adoption/readiness/texts.ts';
@@ -82,8 +82,8 @@ t.test('the step to label has a note and stays safe', async (t) => {
 });
 
 t.test('the fences of a ring speak as one', async (t) => {
-  const one: Marks = { arriving: [A, C], missing: [B], losses: ['new_owner'] };
-  const other: Marks = { arriving: [B, C], missing: [A], losses: ['gossip'] };
+  const one: DscpArrivals = { arriving: [A, C], missing: [B], losses: ['new_owner'] };
+  const other: DscpArrivals = { arriving: [B, C], missing: [A], losses: ['gossip'] };
   t.strictSame(mergeMarks([one, other, one]), { arriving: [C], missing: [B, A], losses: ['gossip', 'new_owner'] });
   t.equal(mergeMarks([]), undefined);
   t.equal(membersText([A, B]), 'm-1 10.0.0.1 and m-2 10.0.0.2');

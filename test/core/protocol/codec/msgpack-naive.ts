@@ -1,6 +1,6 @@
 /** The msgpack reader as one would write it first: an object for every head and value. The fast one is held against it. */
 
-import type { FieldKind, Fields, ParsedStruct, Schema } from '../../../../src/core/protocol/codec/msgpack.ts';
+import type { DecodedStruct, FieldKind, ParsedStruct, Schema } from '../../../../src/core/protocol/codec/msgpack.ts';
 import { decodeText } from '../../../../src/core/protocol/codec/text.ts';
 import { MSGPACK_DEPTH_MAX, MSGPACK_ENTRIES_MAX } from '../../../../src/core/protocol/limits.ts';
 import { type CodecFailure, failed, type Parsed } from '../../../../src/core/protocol/reason.ts';
@@ -170,5 +170,5 @@ export function decodeStruct<S extends Schema>(bytes: Uint8Array, at: number, sc
     fields[name] = entry.value;
     next = entry.end;
   }
-  return { ok: true, value: { fields: fields as Fields<S>, end: next } };
+  return { ok: true, value: { fields: fields as DecodedStruct<S>, end: next } };
 }

@@ -8,8 +8,8 @@ import { keepLease, RENEW_EVERY_MS, STEADY_MS } from '../../../../src/proxy/tran
 import {
   FACTS,
   factOrder,
+  type KernelNote,
   NOTES,
-  type Note,
   ORDER,
   writeOrder,
 } from '../../../../src/proxy/transparent/hold/messages.ts';
@@ -56,7 +56,7 @@ function setUp(settings = HOLD) {
           told.push(`${nameOf(order)} ${address}`);
           return world.marking.includes(address);
         },
-        read: (note: Note) => kernel.notes[note] ?? 0,
+        read: (note: KernelNote) => kernel.notes[note] ?? 0,
         close() {},
       },
       renewals(next) {

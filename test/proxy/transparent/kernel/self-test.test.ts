@@ -11,7 +11,7 @@ import {
   type TestResult,
 } from '../../../../src/proxy/transparent/kernel/self-test.ts';
 import { EngineFence } from '../../../../src/proxy/transparent/thread/engine.ts';
-import type { FenceStart, ToFence } from '../../../../src/proxy/transparent/thread/messages.ts';
+import type { EngineFenceStart, ToFence } from '../../../../src/proxy/transparent/thread/messages.ts';
 import { makeContext, rejected } from '../../harness.ts';
 import { pause } from '../../sockets.ts';
 import { createPacketPathKit } from '../kernel-kit.ts';
@@ -35,7 +35,7 @@ function mainThread() {
     onDeath: none,
   };
   const home = { thread, post, closed: async () => undefined };
-  return { nonces, fence: new EngineFence(home, events, {} as FenceStart) };
+  return { nonces, fence: new EngineFence(home, events, {} as EngineFenceStart) };
 }
 
 t.test('an answer that came in time counts, however late it is read', async (t) => {

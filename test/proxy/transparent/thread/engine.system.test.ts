@@ -26,9 +26,9 @@ import { Loop } from '../../../../src/proxy/transparent/thread/loop.ts';
 import {
   clockFrom,
   createSharedMemory,
-  FenceStatus,
   type FromFence,
   monotonicMs,
+  SharedFenceStatus,
   STATUS,
 } from '../../../../src/proxy/transparent/thread/messages.ts';
 import { createWorkerFence } from '../../../../src/proxy/transparent/thread/worker-fence.ts';
@@ -86,7 +86,7 @@ async function open(
     queues: rings,
   };
   const memory = createSharedMemory();
-  const status = new FenceStatus(memory);
+  const status = new SharedFenceStatus(memory);
   shareAppSeals(made.context, status.flag(STATUS.appSeals));
   const settings = { transport: 'native', rejectStreams: 'explain', limits: LIMITS } as const;
   const options = {

@@ -5,7 +5,7 @@ import { Writable } from 'node:stream';
 import t from 'tap';
 import {
   BYTES_PER_MS,
-  HEARTBEAT_MS,
+  KEEPALIVE_MS,
   LISTENERS_MAX,
   LISTENERS_PER_CLIENT_MAX,
   OverviewFeed,
@@ -51,8 +51,8 @@ t.test('one overview for all, sent on change, and none while nobody listens', as
   t.equal(clock.planned(), 0);
   const [one, other] = [listen(), listen()];
   t.equal(await feed.json(), '{"title":"a"}');
-  await clock.pass(HEARTBEAT_MS);
-  t.equal(source.made, 1 + HEARTBEAT_MS / PAUSE_MS.min);
+  await clock.pass(KEEPALIVE_MS);
+  t.equal(source.made, 1 + KEEPALIVE_MS / PAUSE_MS.min);
   matches(t, one.events, [/^event: time\ndata: {"now":".*Z"}\n\n$/, /^event: overview\n/, /^event: time\n/]);
   source.title = 'b';
   await clock.pass(PAUSE_MS.min);
@@ -84,7 +84,7 @@ t.test('a slow reader skips to the latest, and a stalled one is dropped', async 
   slow.out.uncork();
   await until('the latest', () => slow.titles().endsWith('d'));
   t.equal(slow.titles(), 'abd');
-  await clock.pass(STALLED_MS + HEARTBEAT_MS);
+  await clock.pass(STALLED_MS + KEEPALIVE_MS);
   t.strictSame([slow.out.destroyed, stalled.out.destroyed], [false, true]);
 });
 

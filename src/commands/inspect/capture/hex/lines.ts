@@ -1,7 +1,7 @@
 /** Splits streamed text into lines. It supports the encodings and line endings that editors and shells produce. */
 
 import { decodeTextFile, type TextEncoding } from '../../../../core/protocol/codec/text-file.ts';
-import type { ByteQueue } from '../bytes.ts';
+import type { ChunkQueue } from '../bytes.ts';
 import type { CaptureFailure } from '../format.ts';
 import { isPcap } from '../pcap.ts';
 
@@ -33,7 +33,7 @@ export function encodingOf(start: Uint8Array): TextEncoding | undefined {
 }
 
 export class Lines {
-  readonly #queue: ByteQueue;
+  readonly #queue: ChunkQueue;
   readonly #unitBytes: number;
   readonly #isBigEndian: boolean;
   #line = 1;
@@ -41,7 +41,7 @@ export class Lines {
   #searched = 0;
   #isAfterCr = false;
 
-  constructor(queue: ByteQueue, encoding: TextEncoding) {
+  constructor(queue: ChunkQueue, encoding: TextEncoding) {
     this.#queue = queue;
     this.#unitBytes = Number(/^utf-(\d+)/.exec(encoding)?.[1] ?? 8) / 8;
     this.#isBigEndian = encoding.endsWith('be');

@@ -5,8 +5,8 @@
  */
 
 import type { TextEncoding } from '../../../../core/protocol/codec/text-file.ts';
-import type { ByteQueue } from '../bytes.ts';
-import type { CaptureFailure, CaptureReason, FormatReader, OnFrame, Skipped } from '../format.ts';
+import type { ChunkQueue } from '../bytes.ts';
+import type { CaptureFailure, CaptureReason, FormatReader, OnFrame, SkippedBlock } from '../format.ts';
 import { RECORD_MAX_BYTES } from '../pcap.ts';
 import { digitsOf, isMistyped, WrappedDigits } from './digits.ts';
 import { Dump, parseRow, type Row } from './dump.ts';
@@ -45,7 +45,7 @@ interface Pending {
 export class HexReader implements FormatReader {
   readonly #lines: Lines;
   readonly #onFrame: OnFrame;
-  readonly #skipped = new Map<CaptureReason, Skipped>();
+  readonly #skipped = new Map<CaptureReason, SkippedBlock>();
   #pending: Pending | undefined;
   #frames = 0;
   #withoutHex: CaptureReason = 'no_hex';
@@ -56,7 +56,7 @@ export class HexReader implements FormatReader {
   #atMs: number | undefined;
   #isDerived = false;
 
-  constructor(queue: ByteQueue, encoding: TextEncoding, onFrame: OnFrame) {
+  constructor(queue: ChunkQueue, encoding: TextEncoding, onFrame: OnFrame) {
     this.#lines = new Lines(queue, encoding);
     this.#onFrame = onFrame;
   }
@@ -81,7 +81,7 @@ export class HexReader implements FormatReader {
     return known ?? (this.#withoutHex === 'no_hex' ? failures[0] : undefined) ?? { reason: this.#withoutHex, at: 0 };
   }
 
-  skipped(): readonly Skipped[] {
+  skipped(): readonly SkippedBlock[] {
     return [...this.#skipped.values()];
   }
 
