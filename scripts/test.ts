@@ -26,8 +26,8 @@ import {
 } from './tiers.ts';
 
 const MINUTE_MS = 60_000;
-/** No quick test computes for more than a few seconds between two assertions. */
-const QUICK_SILENT_CPU_MS = 30_000;
+/** Several times the CPU time of the longest simulated scene, so that a slower machine does not reach it. */
+const QUICK_SILENT_CPU_MS = 90_000;
 const COVERAGE_DIRECTORY = 'build/coverage';
 
 process.chdir(join(import.meta.dirname, '..'));
