@@ -87,7 +87,8 @@ async function commandFromBothNodes(t: Test, cluster: Cluster): Promise<void> {
     await withdraw(cluster, asked);
     const outputs = await missEmergencyCommand(cluster, asked, late);
     t.ok(
-      outputs.every((text) => text.includes('FAILED')),
+      // 0.1.0 prints the second form.
+      outputs.every((text) => /FAILED|NOT OPENED/.test(text)),
       `node ${late.node} has missed the command`,
       { outputs },
     );
