@@ -144,11 +144,11 @@ async function runGroup(group: Group, env: NodeJS.ProcessEnv): Promise<FileResul
   });
 }
 
-/** A batch is the files of one process: a single file, or those of a module such as test/core/gossip. */
+/** A batch is the files of one process: a single file, or those of a layer such as test/core. */
 function batchesOf(paths: readonly string[]): string[][] {
   const batches = new Map<string, string[]>();
   for (const file of paths) {
-    const module = dirname(file).split('/', 3).join('/');
+    const module = dirname(file).split('/', 2).join('/');
     const key = sharesProcess(file) ? `${module} ${countsForCoverage(file)}` : file;
     batches.set(key, [...(batches.get(key) ?? []), file]);
   }

@@ -127,8 +127,8 @@ export function countsForCoverage(file: string): boolean {
 
 /** Path prefixes of the quick tests that cannot share a process. test/tiers.test.ts finds files that are missing here. */
 const OWN_PROCESS = [
-  // These replace the global timers.
-  'test/simulation/',
+  // This one would make its batch the longest by far.
+  'test/simulation/scenes.',
   // These measure the memory of their process.
   'test/core/gossip/bounded.',
   'test/core/protocol/codec/snappy.',
@@ -143,7 +143,7 @@ const OWN_PROCESS = [
   'test/report/admin/overview/real-rings.',
 ];
 
-/** Starting a process and loading the sources costs more than most quick tests, so those of a module share one. */
+/** Starting a process and loading the sources costs more than most quick tests, so those of a layer share one. */
 export function sharesProcess(file: string): boolean {
   return groupOf(file) === QUICK && !OWN_PROCESS.some((prefix) => file.startsWith(prefix));
 }

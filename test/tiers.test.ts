@@ -55,7 +55,6 @@ t.test('files that share a process do not depend on having it to themselves', as
     [],
     'add these to OWN_PROCESS in scripts/tiers.ts',
   );
-  t.equal(sharesProcess('test/simulation/new.test.ts'), false);
 });
 
 t.test('the runner says when the matching files are in another tier', async (t) => {

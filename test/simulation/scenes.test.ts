@@ -1,3 +1,4 @@
+/** Scenes about stages and membership. */
 import t from 'tap';
 import { matches } from '../matches.ts';
 import { playScene } from './play.ts';
@@ -54,24 +55,6 @@ const SCENES: Readonly<Record<string, string>> = {
   'a member that joined at label without a fence, and was declared dead, is back once it has one': `
     stage agents label spec;
     recycle agents 0 plain, lose-gateway 1 frozen`,
-  'a rejected join to an idle pod does not count as a member that is cut off': `
-    lose-api, kill traces 1 pod then wait 60`,
-  'an idle pod is not reported as cut off from members that have no fence': `
-    lose-image 1, stage traces label namespace then roll traces`,
-  'a new pod that the kernel fallback of its peers keeps out is reported, also if its fence remembers them': `
-    lose-gateway 2 killed;
-    lose-image 1, kill logs 1 pod`,
-  'members that leave while the fence is frozen are not suspected of being foreign': `
-    wait 60 then lose-gateway 1 frozen, wait 60 then scale logs 1`,
-  'suspicions during a cut-off on another node are not blamed on the network': `
-    stage logs accept spec;
-    lose-api then lose-api then lose-api, command logs enforce gateway 2 forced`,
-  'suspicions while a fence on another node is lowered are not blamed on the network': `
-    command agents label fleet 1 forced then wait 60;
-    stall agents 0 app; stall agents 0 app; stall agents 2 app;
-    annotate-pod agents observe then annotate-pod agents none then wait 15`,
-  'a member whose outgoing connections are blocked does not blame the kernel fallback of an idle pod': `
-    block traces 0 out tcp, lose-image 2`,
   "a ring's first fleet command raises a new pod, although a gateway has not reported that it took the command": `
     stage traces observe namespace;
     lower traces label gateway then command traces label fleet 1 forced then lose-gateway 2 frozen,
@@ -87,15 +70,6 @@ const SCENES: Readonly<Record<string, string>> = {
     force-delete logs 1 late same-label, short-lived agents 1 unlisted same-label, lag-slices 5`,
   'no member is lost when a pod is relabelled, or when a watch must list again': `
     relabel logs 1 1, lag-watch 1 pods relist, force-delete agents 1 early ours`,
-  "at observe, a foreign member with the ring's label that the apps refuse is not taken for a merge": `
-    stage agents observe spec then wait 60;
-    force-delete agents 2 early same-label then wait 60 then wait 15`,
-  "a single member's old attempt to join an idle pod is not reported when that pod is replaced": `
-    scale traces 1;
-    kill traces 0 process then wait 600;
-    roll traces`,
-  'a slow moment raises no finding': `
-    stall logs 1 app, stall agents 0 network`,
 };
 
 for (const [title, text] of Object.entries(SCENES)) {
@@ -103,16 +77,6 @@ for (const [title, text] of Object.entries(SCENES)) {
     t.strictSame((await playScene(readScene(text), '1')).faults, []);
   });
 }
-
-t.test('a blocked gossip port is reported with its member, until the block ends', async (t) => {
-  const scene = readScene('block logs 1 in tcp, block traces 2 in both, block agents 0 out tcp');
-  const { faults, lines } = await playScene(scene, '1');
-  t.strictSame(faults, []);
-  const log = lines.map(({ text }) => text).join('\n');
-  matches(t, log, /TCP connections from .* to logs-1-\w+ \(/);
-  matches(t, log, /TCP connections from .* to traces-2-\w+ \(/);
-  matches(t, log, /TCP connections from agents-0-\w+ to /);
-});
 
 t.test('without gateways a recycled address merges two rings, and the judge says so', async (t) => {
   const { faults, played } = await playScene(readScene('uninstall then recycle logs 1 knocking; roll logs'), '1');
