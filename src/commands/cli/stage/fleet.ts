@@ -30,8 +30,8 @@ import { remark, restartWarnings } from './remark.ts';
 import { withoutResolvedObjections } from './resolved-objections.ts';
 
 /**
- * The time limit for turning off filtering on all fences, counted from when the command has found them. With process
- * startup added, the command stays under five seconds.
+ * The time limit for turning off filtering on all fences, counted from when the command has found them. It includes the
+ * members that join meanwhile. With process startup added, the command stays under five seconds.
  */
 const OPEN_MS = 4_000;
 
@@ -47,8 +47,11 @@ const GATEWAYS_FIRST_MS = LIST_MS + 500;
  */
 const STEP_MS = 10_000;
 
-/** The time limit for finding the members that joined while the command ran, and for changing their stage. */
+/** The time limit for finding the members that joined while `stepFleet` ran, and for changing their stage. */
 const NEWCOMERS_MS = 5_000;
+
+/** How many fences are asked for the members that joined, one after the other. */
+const LIST_ATTEMPTS_MAX = 3;
 
 /** The delay before retrying a fence that was in the middle of a stage change. */
 const AGAIN_MS = 200;
@@ -79,8 +82,13 @@ export async function openFleet(flags: FleetFlags, timeMs: number = OPEN_MS): Pr
   needToken(flags, fleet, goal, THERE);
   const untilMs = performance.now() + timeMs;
   const callAt = callsOf(flags, { label: fleet.label, stage: 'observe', force: true }, newOrder(fleet));
-  const round = await askFleet(fleet, goal, (admin) => insist(callAt(admin), untilMs), GATEWAYS_FIRST_MS);
-  const said = [...sayRound(flags, fleet, goal, round), ...(await changeNewcomers(flags, fleet, goal, round, callAt))];
+  const change = (admin: string) => insist(callAt(admin), untilMs);
+  const { round, done } = askFleet(fleet, goal, change, GATEWAYS_FIRST_MS);
+  // An unresponsive member uses up all the time. So look for new members after half of it at the latest.
+  await Promise.race([done, sleep(timeMs / 2, undefined, { ref: false })]);
+  const newcomers = await changeNewcomers(flags, fleet, goal, round, callAt, untilMs);
+  await done;
+  const said = [...sayRound(flags, fleet, goal, round), ...sayNewcomers(fleet, goal, round, newcomers)];
   const rows = [...round.answers.values()].flatMap(rowsOf);
   const isPassedOn = fleet.gateways !== undefined && rows.length > 0 && said.some(({ isOk }) => !isOk);
   const follows = remark(
@@ -120,7 +128,8 @@ export async function checkFleet(stage: Stage, flags: FleetFlags, timeMs: number
   const proposed = newOrder(fleet);
   const checkAt = callsOf(flags, { ...body, check: true }, proposed);
   const check = (admin: string) => ask({ ...checkAt(admin), timeoutMs: timeMs });
-  const checked = await askFleet(fleet, goal, check, timeMs + LIST_MS);
+  const { round: checked, done } = askFleet(fleet, goal, check, timeMs + LIST_MS);
+  await done;
   // Users force a ring to a lower stage to reconnect a member that has no fence. Such a member cannot respond to this
   // command. So a forced change to a lower stage must not require a response from every member.
   const excused = force && goesDown(stage, checked) && { needsGateways: false, mayBeSilent: () => true };
@@ -140,9 +149,10 @@ export async function checkFleet(stage: Stage, flags: FleetFlags, timeMs: number
     const mayBeSilent = (member: FleetMember) =>
       goal.mayBeSilent(member) && !ready.includes(adminAt(member.address, fleet.admin));
     const round = { ...checked, answers };
+    const newcomers = await changeNewcomers(flags, fleet, goal, round, callAt, performance.now() + NEWCOMERS_MS);
     const said = [
       ...sayRound(flags, fleet, { ...goal, mayBeSilent }, round),
-      ...(await changeNewcomers(flags, fleet, { ...goal, ...excused }, round, callAt)),
+      ...sayNewcomers(fleet, { ...goal, ...excused }, round, newcomers),
     ];
     const moved = [...answers.values()].flatMap(rowsOf).filter(({ error }) => error === undefined);
     // A fence may warn that another fence is still at a higher stage (`fence_ahead`). Omit those warnings. By now, the
@@ -155,6 +165,9 @@ export async function checkFleet(stage: Stage, flags: FleetFlags, timeMs: number
   return { fences, reasons: resultLines(results, false), refusal: refusalOf(stage, results, there), take };
 }
 
+/** The responses of the members that joined while the command ran, or why no fence could list them. */
+type Newcomers = ReadonlyMap<FleetMember, StageReply> | { readonly why: string };
+
 /**
  * A fence that started just before the stage change has taken the ring's earlier stage, and may be missing from the
  * list of members that the command started with. If it stayed at that stage, the other fences could cut it off. So list
@@ -166,28 +179,63 @@ async function changeNewcomers(
   goal: Criteria,
   round: FleetReplies,
   callAt: (admin: string) => AdminCall,
-): Promise<readonly ResultLine[]> {
+  untilMs: number,
+): Promise<Newcomers> {
+  const answers = new Map<FleetMember, StageReply>();
   // If the first process failed, the command reports that already.
-  if (rowsOf(round.answers.get(fleet.admin)).length === 0) return [];
-  const untilMs = performance.now() + NEWCOMERS_MS;
-  let members: readonly FleetMember[];
-  try {
-    ({ members } = await membersAt(flags, fleet, NEWCOMERS_MS));
-  } catch (error) {
-    return [{ isOk: false, text: `members that joined during the change are unknown: ${whyUnanswered(error)}` }];
-  }
+  if (round.answers.has(fleet.admin) && rowsOf(round.answers.get(fleet.admin)).length === 0) return answers;
+  const members = await listAgain(flags, fleet, round, untilMs);
+  if ('why' in members) return members;
   const known = new Set(fleet.members.map(({ address }) => address));
   const newcomers = unguarded({ ...fleet, members }, round).filter(
     (member) => !known.has(member.address) && !goal.isForeign(member),
   );
-  const said: ResultLine[] = [];
   await askEach(newcomers, async (member) => {
-    const answer = await insist(callAt(adminAt(member.address, fleet.admin)), untilMs);
+    answers.set(member, await insist(callAt(adminAt(member.address, fleet.admin)), untilMs));
+  });
+  return answers;
+}
+
+/** Asks the first fence for the members. Its pod may have been deleted by now, so falls back to other fences. */
+async function listAgain(
+  flags: FleetFlags,
+  fleet: FleetRing,
+  { answers }: FleetReplies,
+  untilMs: number,
+): Promise<readonly FleetMember[] | { readonly why: string }> {
+  const others = [...answers].flatMap(([admin, answer]) => {
+    const isOther = (fence: string) => admin !== fleet.admin || fence !== fleet.fence;
+    // A fence whose app has not gossiped yet knows no members.
+    const row = rowsOf(answer).find(({ fence, member }) => member !== null && isOther(fence));
+    // The first process has already responded for its own members, so they are not new, whichever fence lists them.
+    return row === undefined ? [] : { admin, fence: row.fence, localMembers: fleet.localMembers };
+  });
+  const sources = [fleet, ...others].slice(0, LIST_ATTEMPTS_MAX);
+  let why = '';
+  for (const source of sources) {
+    // A request to a deleted pod may hang, so leave time for the next fence.
+    const leftMs = untilMs - performance.now();
+    try {
+      return (await membersAt(flags, source, source === sources.at(-1) ? leftMs : leftMs / 2)).members;
+    } catch (error) {
+      why ||= whyUnanswered(error);
+    }
+  }
+  return { why };
+}
+
+function sayNewcomers(fleet: FleetRing, goal: Criteria, round: FleetReplies, newcomers: Newcomers): ResultLine[] {
+  if ('why' in newcomers) {
+    const text = 'no fence could list the members again, so any that joined during the change may have missed it';
+    return [{ isOk: false, text: `${text}: ${newcomers.why}` }];
+  }
+  // A slow gateway may have responded for a new member after the command contacted that member directly.
+  const direct = new Set(unguarded({ ...fleet, members: [...newcomers.keys()] }, round));
+  return [...newcomers].flatMap(([member, answer]) => {
     // A new pod can be listed before it gossips, and before its fence starts.
     const hasNotStarted = member.name === undefined && 'why' in answer && !answer.isRefusal;
-    if (!hasNotStarted) said.push(sayMember(member, answer, goal));
+    return direct.has(member) && !hasNotStarted ? sayMember(member, answer, goal) : [];
   });
-  return said;
 }
 
 function refusalOf(stage: string, results: readonly ResultLine[], there: Text): Refusal | undefined {
@@ -239,14 +287,14 @@ function callsOf(flags: FleetFlags, body: object, { sequence, atMs }: StepOrder)
  * Sends a request to the process at `--admin` and to the gateways. The gateways' addresses can come from the leader or
  * from the API server, and either source is enough. A NetworkPolicy may block a pod's admin port, so the gateways are
  * tried first. If no gateway has reported on a member within `gatewaysFirstMs`, the request also goes directly to that
- * member's address, on the same port as `--admin`.
+ * member's address, on the same port as `--admin`. Responses are added to `round` until `done` resolves.
  */
-async function askFleet(
+function askFleet(
   fleet: FleetRing,
   goal: Criteria,
   askAt: (admin: string) => Promise<StageReply>,
   gatewaysFirstMs: number,
-): Promise<FleetReplies> {
+): { readonly round: FleetReplies; readonly done: Promise<unknown> } {
   const answers = new Map<string, StageReply>();
   const asked = new Set<string>();
   const visit = async (admin: string | undefined) => {
@@ -261,10 +309,13 @@ async function askFleet(
   };
   const { reported, listed } = fleet.gateways ?? {};
   const first = Promise.all([visit(fleet.admin), visitGateways(reported), listed?.then(visitGateways)]);
-  if (fleet.gateways !== undefined) await Promise.race([first, sleep(gatewaysFirstMs, undefined, { ref: false })]);
-  const rest = unguarded(fleet, { answers, gateways }).filter((member) => !goal.isForeign(member));
-  await Promise.all([first, askEach(rest, ({ address }) => visit(adminAt(address, fleet.admin)))]);
-  return { answers, gateways };
+  const round = { answers, gateways };
+  const visitRest = async () => {
+    if (fleet.gateways !== undefined) await Promise.race([first, sleep(gatewaysFirstMs, undefined, { ref: false })]);
+    const rest = unguarded(fleet, round).filter((member) => !goal.isForeign(member));
+    await askEach(rest, ({ address }) => visit(adminAt(address, fleet.admin)));
+  };
+  return { round, done: Promise.all([first, visitRest()]) };
 }
 
 /** Never rejects. */

@@ -319,6 +319,56 @@ t.test('the command fails if it cannot reach a member that joined meanwhile', as
   matches(t, await openAll(t, port), { code: 1, stderr: [/^FAILED {2}c-1 127\.0\.0\.3: /, String] });
 });
 
+t.test('new members are changed within the time limit, even while another member does not respond', async (t) => {
+  const port = await freePort();
+  const newcomer = fenceOf('c-1');
+  await listen(t, 1, port, meetingNewcomers('enforce', [at('c-1', 3), at('d-1', 4)]));
+  await listen(t, 3, port, newcomer);
+  for (const host of [2, 4]) {
+    const mute = createServer(() => {});
+    await new Promise<void>((resolve) => mute.listen(port, `127.0.0.${host}`, resolve));
+    t.teardown(() => mute.close());
+  }
+  const timeMs = 4_000;
+  const { stderr } = await openAll(t, port, timeMs);
+  t.equal(newcomer.stage(), 'observe');
+  matches(t, stderr, [/^FAILED {2}b-1 /, /^FAILED {2}d-1 .*: no response within \d+ ms$/, String]);
+  const waitedMs = Number(/(\d+) ms$/.exec(stderr[1] ?? '')?.[1]);
+  t.ok(waitedMs < timeMs, 'the new member gets only the remaining time');
+});
+
+/** Serves the fence of a-1, which knows b-1. It stops when it is asked for the members after its stage has changed. */
+async function listenUntilChanged(t: Test, port: number): Promise<void> {
+  const fence = fenceOf('a-1');
+  const evidence = () => {
+    if (fence.stage() === 'observe') void admin.stop();
+    return [at('b-1', 2)];
+  };
+  const stopping = changed(fence, { adoption: { evidence: { evidence, situation: () => situation(evidence()) } } });
+  const admin = await startAdmin(processOf(stopping), { address: { address: '127.0.0.1', port }, writeToken: TOKEN });
+  t.teardown(() => admin.stop());
+}
+
+t.test('if the first fence stops after its change, another fence lists the new members', async (t) => {
+  const port = await freePort();
+  const known = situation([at('a-1', 10), at('c-1', 3)]);
+  const others = [adminFence({}, { stage: 'enforce', situation: known, member: 'b-1' }), fenceOf('c-1')];
+  await listenUntilChanged(t, port);
+  for (const [i, fence] of others.entries()) await listen(t, i + 2, port, fence);
+  matches(t, await openAll(t, port), { code: 0, stderr: [] });
+  t.equal(stagesOf(...others), 'observe observe');
+});
+
+t.test('the command fails if no fence can list the new members', async (t) => {
+  const port = await freePort();
+  await listenUntilChanged(t, port);
+  matches(t, await openAll(t, port), {
+    code: 1,
+    stdout: /enforce -> observe/,
+    stderr: [/^FAILED {2}b-1 /, /^FAILED {2}no fence could list the members again/, String],
+  });
+});
+
 t.test('no fence steps if one refuses, is silent, or is too old to check', async (t) => {
   const port = await freePort();
   const here = knowing(
