@@ -1,4 +1,4 @@
-/** Wraps text to the width of a terminal. Nothing is truncated. */
+/** Wraps text to the width of a terminal. No line is truncated. */
 import { PLAIN, type Style } from './style.ts';
 import { draw, padded, type Span, spansOf, splitAt, type Text, toned, widthOf } from './text.ts';
 
@@ -81,4 +81,17 @@ function wordsOf(text: Text): Word[] {
     }
   }
   return words.filter(({ spans }) => spans.length > 0);
+}
+
+/**
+ * Returns the first `max` lines, plus a line that counts the rest. `total` includes lines that are already omitted.
+ */
+export function firstOf(
+  lines: readonly Block[],
+  max: number,
+  moreLine: (more: number) => Block,
+  total = lines.length,
+): Block[] {
+  const shown = lines.slice(0, max);
+  return total > shown.length ? [...shown, moreLine(total - shown.length)] : shown;
 }

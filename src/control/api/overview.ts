@@ -99,7 +99,6 @@ export type ShownFinding = Infer<typeof shownFindingSchema>;
 const findings = z.array(shownFindingSchema).optional();
 
 const belongs = z.enum(['own', 'foreign', 'unknown']);
-export type Belongs = Infer<typeof belongs>;
 
 /** The label on a sender's frames: this ring's, another one, or none. */
 const SHOWN_LABELS = ['own', 'foreign', 'none'] as const;

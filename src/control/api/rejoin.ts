@@ -9,7 +9,6 @@ const memberSchema = z.object({
   outcome: string,
   why: nullableString,
 });
-export type RejoinedMember = Infer<typeof memberSchema>;
 
 export const rejoinSchema = z.object({
   ring: string,

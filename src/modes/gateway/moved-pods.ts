@@ -74,10 +74,12 @@ export class MovedPods {
    * must report the new address first. `listed` has every entry of the pod list and of the EndpointSlices.
    */
   dropOutdated(listed: readonly ListedPod[]): void {
-    const stale = new Set(listed.filter((pod) => this.addressesOf(pod) !== pod.addresses).map(qualifiedName));
+    const stale = new Set<string>();
     for (const pod of listed) {
-      const move = this.#moves.get(qualifiedName(pod));
-      if (move !== undefined && isReplacement(pod, move)) stale.delete(qualifiedName(pod));
+      const name = qualifiedName(pod);
+      const move = this.#moves.get(name);
+      if (move !== undefined && isReplacement(pod, move)) this.#moves.delete(name);
+      else if (this.addressesOf(pod) !== pod.addresses) stale.add(name);
     }
     for (const name of this.#moves.keys()) if (!stale.has(name)) this.#moves.delete(name);
   }

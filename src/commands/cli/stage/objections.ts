@@ -1,6 +1,6 @@
 /** Formats the objections that fences raised against a stage change. */
 
-import type { Block } from '../../../base/terminal/layout.ts';
+import { type Block, firstOf } from '../../../base/terminal/layout.ts';
 import type { ObjectionCode } from '../../../control/adoption/readiness/readiness.ts';
 import type { StageObstacles } from '../../../control/api/stage-change.ts';
 import type { ShownObjection } from '../../../control/api/steps.ts';
@@ -52,6 +52,5 @@ function lineOf(kind: RemarkKind, objection: ShownObjection): Block {
 }
 
 function bounded(lines: readonly Block[]): readonly Block[] {
-  const more = lines.length - LINES_MAX;
-  return [...lines.slice(0, LINES_MAX), ...(more > 0 ? [`  and ${more} more`] : [])];
+  return firstOf(lines, LINES_MAX, (more) => `  and ${more} more`);
 }

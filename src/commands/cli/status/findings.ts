@@ -1,6 +1,6 @@
 /**
- * Formatting shared by all forms of `ringfence status`: the overall verdict, truncated lists, member counts, and the
- * obstacles to a stage change.
+ * Formatting shared by all forms of `ringfence status`: the overall verdict, member counts, and the obstacles to
+ * a stage change.
  */
 
 import { oneLine } from '../../../base/process/exit.ts';
@@ -25,19 +25,6 @@ export function printReport(verdict: Verdict | undefined, parts: readonly (reado
     .map((blocks) => render(blocks, styleOf(out)))
     .join('\n\n');
   out.write(`${withReminder(text, verdict === undefined ? '' : headOf(verdict), out)}\n`);
-}
-
-/**
- * Returns the first `max` lines, plus a line that counts the rest. `total` includes the lines that the server omitted.
- */
-export function firstOf(
-  lines: readonly Block[],
-  max: number,
-  moreLine: (more: number) => Block,
-  total = lines.length,
-): Block[] {
-  const shown = lines.slice(0, max);
-  return total > shown.length ? [...shown, moreLine(total - shown.length)] : shown;
 }
 
 /**

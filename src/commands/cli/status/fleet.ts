@@ -5,7 +5,7 @@
 
 import { CliError, EXIT, oneLine } from '../../../base/process/exit.ts';
 import { groups } from '../../../base/process/group-by.ts';
-import { type Block, paragraph } from '../../../base/terminal/layout.ts';
+import { type Block, firstOf, paragraph } from '../../../base/terminal/layout.ts';
 import { count, toned } from '../../../base/terminal/text.ts';
 import type { AdoptionFence, AdoptionMember } from '../../../control/api/adoption.ts';
 import type { Overview, RingOverview, Verdict } from '../../../report/admin/overview/model.ts';
@@ -19,7 +19,7 @@ import { askOverview, chosenRings, chosenVerdict, sentenceOf } from '../client/o
 import { signalFields } from '../client/signals.ts';
 import { adoptionTable } from './adoption-table.ts';
 import { exitCodeOf, hasInvalidPart } from './exit-code.ts';
-import { firstOf, printReport, readinessTone, stepLines } from './findings.ts';
+import { printReport, readinessTone, stepLines } from './findings.ts';
 import { overviewOfFleet, ringOfFleet } from './fleet-health.ts';
 import { printJson } from './json.ts';
 import type { StatusFlags } from './status.ts';

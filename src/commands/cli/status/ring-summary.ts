@@ -1,7 +1,7 @@
 /** Formats one ring for the default `ringfence status`: what needs attention, and then what to do next. */
 
 import { oneLine } from '../../../base/process/exit.ts';
-import { type Block, field, paragraph } from '../../../base/terminal/layout.ts';
+import { type Block, field, firstOf, paragraph } from '../../../base/terminal/layout.ts';
 import { count, type Text, toned } from '../../../base/terminal/text.ts';
 import type { FenceStatus } from '../../../control/api/status.ts';
 import { isAliveOrSuspect } from '../../../core/gossip/members.ts';
@@ -20,7 +20,7 @@ import { handoverLines } from '../client/handover.ts';
 import { obstacleText } from '../client/obstacles.ts';
 import { sentenceOf } from '../client/overview.ts';
 import { signalFields, signalsOf } from '../client/signals.ts';
-import { firstOf, isSaid, namesText, readinessTone, waitSuffix } from './findings.ts';
+import { isSaid, namesText, readinessTone, waitSuffix } from './findings.ts';
 
 const NAME_WIDTH = 9;
 /**
