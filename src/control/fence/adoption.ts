@@ -34,7 +34,7 @@ import { Pace } from './pace.ts';
 import type { FenceParts } from './parts.ts';
 import { createProbes, type Probes } from './probes.ts';
 import { createReadyWatch } from './ready-watch.ts';
-import { policyOf } from './rules.ts';
+import { applyRules, policyOf } from './rules.ts';
 import { guardsOutbound } from './state.ts';
 import { largeStateOf } from './state-size.ts';
 import { interceptedPorts, listedOnUnfencedPorts } from './unfenced-ports.ts';
@@ -90,9 +90,10 @@ const ORIGIN_TEXT: Readonly<Record<StageOrigin, string>> = {
  * undefined until they have been queried.
  */
 export function firstStageOf(
-  { incoming: config, ring, env }: Pick<FenceParts, 'incoming' | 'ring' | 'env'>,
+  { settings, ring, env }: Pick<FenceParts, 'ring' | 'env' | 'settings'>,
   peerStages?: readonly Stage[],
 ): FirstStage {
+  const config = settings.incoming;
   const start = env.starts?.get(config.cluster);
   return firstStage(config, {
     ...start,
@@ -104,28 +105,27 @@ export function firstStageOf(
 }
 
 /** Creates the rollout logic of one fence. `before` is the ring data from the state file. */
-export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdoption {
-  const { context, env } = fence;
+export function composeAdoption(parts: FenceParts, admission: FenceAdmission, before: RingMemory): FenceAdoption {
+  const { context, env, settings, path } = parts;
   const { clock, stateFile } = env;
-  const { gossip } = fence.inspection;
-  const { memory, adoption, name, label, cluster, mode } = fence.config;
+  const { gossip } = parts.inspection;
+  const { memory, adoption, name, label, cluster, mode } = settings.current;
   const own = createOwnAddresses(mode, env.network, clock.now);
-  const admission = admissionOf(fence);
   const pace: Pace = new Pace({
     ...adoption,
     now: clock.now,
     stage: () => machine.stage(),
     members: () => Math.max(gossip?.size() ?? 0, admission.listed().length),
-    isResting: fence.rest.isResting,
+    isResting: parts.rest.isResting,
     isStepAwaited() {
       const next = stageAbove(machine.stage());
-      const goal = fence.ring.leader.targetStage();
+      const goal = parts.ring.leader.targetStage();
       return (
         next !== undefined && goal !== undefined && !isBelow(goal, next) && evidence.step(next).readiness === 'safe'
       );
     },
   });
-  const probes = createProbes(fence, {
+  const probes = createProbes(parts, {
     transportBefore: before.transport,
     pace,
     stage: () => machine.stage(),
@@ -134,18 +134,19 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
     firstBlocker: () => evidence.firstBlocker(),
     pingTargets: () => evidence.pingTargets(),
   });
-  const ready = createReadyWatch(fence, clock.now);
-  const listedPortAt = (address: string) => admission.listedPortAt(address, [own.port, ...interceptedPorts(fence)]);
+  const ready = createReadyWatch(path, clock.now);
+  const listedPortAt = (address: string) =>
+    admission.listedPortAt(address, [own.port, ...interceptedPorts({ config: settings.current, env })]);
   const evidence = composeEvidence({
     memory,
     probeIntervalMs: pace.intervalMs,
     answersKeptMs: pace.responseTtlMs,
-    isResting: fence.rest.isResting,
+    isResting: parts.rest.isResting,
     stage: () => machine.stage(),
     // A reload may change the stage and the label modes (which frames carry the label) together, so the new stage is
     // checked against the new modes.
-    labelModes: () => fence.appLabel.of(fence.incoming),
-    settings: () => ({ ...incomingPolicy(fence), quarantine: fence.incoming.quarantine }),
+    labelModes: () => parts.labels.of(settings.incoming),
+    settings: () => ({ ...incomingPolicy(parts), quarantine: settings.incoming.quarantine }),
     readySinceMs: ready.sinceMs,
     admission: context.admission,
     now: clock.now,
@@ -157,20 +158,20 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
     fence: ({ address, name }) => probes.fleet.report(address, name),
     wasFenceQueried: (address) => env.adminPort === 0 || probes.fleet.asked(address),
     local: own,
-    marks: () => marksReport(mode, fence.path.unmarked?.(), own),
+    marks: () => marksReport(mode, path.unmarked?.(), own),
     followedStages: () => (unusedPort.isUnused() ? unusedPort.ringStages() : undefined),
     sealedWithoutKeys: () => appSeals(context) === true && context.payload.keyring() === undefined,
-    hasWrongKeys: fence.inspection.keysMismatch,
-    oversizeState: () => largeStateOf(1, gossip, fence.incoming, clock.now()),
-    whyBypassed: () => fence.path.whyBypassed?.(),
-    tlsWithoutCertificates: () => fence.config.tls === undefined && hasOutboundTls(fence.counterBuffers()),
+    hasWrongKeys: parts.inspection.keysMismatch,
+    oversizeState: () => largeStateOf(1, gossip, settings.incoming, clock.now()),
+    whyBypassed: () => path.whyBypassed?.(),
+    tlsWithoutCertificates: () => settings.current.tls === undefined && hasOutboundTls(parts.counterBuffers()),
   });
   const memberPorts = memoize((rows: readonly Evidence[]) => portsByAddress(rows, own.port));
   const portAt = (address: string): number =>
     memberPorts(evidence.evidence()).get(address) ?? listedPortAt(address) ?? own.port;
-  const machine = createMachine(fence, evidence, probes, () => unusedPort.isUnused());
-  const unusedPort: UnusedPort = new UnusedPort(fence, machine, probes.fleet, before);
-  const identity = composeIdentity(fence, {
+  const machine = createMachine(parts, evidence, probes, () => unusedPort.isUnused());
+  const unusedPort: UnusedPort = new UnusedPort(parts, machine, probes.fleet, before);
+  const identity = composeIdentity(parts, {
     before,
     admission,
     evidence,
@@ -183,7 +184,7 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
   const expected = () => admission.expected().filter((address) => !own.has(address));
   const loneApp = new IsolationWatch({
     now: clock.now,
-    lastGossipMs: () => (guardsOutbound(fence.config) ? gossip?.heardMs() : undefined),
+    lastGossipMs: () => (guardsOutbound(settings.current) ? gossip?.heardMs() : undefined),
     expected: () => expected().filter((address) => !evidence.isIdle(address)),
     isReady() {
       // The fence cannot recognise gossip if the gossip has another label, or uses TLS that the fence does not
@@ -193,8 +194,8 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
     },
     isIsolatedAt: probes.fleet.isIsolatedAt,
   });
-  const logPeerChanges = createPeerChangeLogger(fence, evidence);
-  const starter = fence.firstStage.starting ? startFromPeers(fence, machine, admission, probes.fleet, own) : undefined;
+  const logPeerChanges = createPeerChangeLogger(parts, evidence);
+  const starter = parts.firstStage.starting ? startFromPeers(parts, machine, admission, probes.fleet, own) : undefined;
   /**
    * The number of pending lookups for each address. The fence buffers an address's frames during a lookup, and calling
    * `answered` releases all of them. So the fence waits for the address's last lookup before it makes that call.
@@ -220,7 +221,7 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
         if (others > 0) pendingLookups.set(address, others);
         else {
           pendingLookups.delete(address);
-          fence.path.answered(address);
+          path.answered(address);
         }
       });
     },
@@ -240,9 +241,9 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
       const mayAdvanceAlone = stageAbove(machine.stage()) !== undefined && !listsOtherMembers(evidence.evidence());
       void ready.poll(mayAdvanceAlone || loneApp.isQuiet());
       loneApp.tick();
-      if (machine.starting() && fence.path.appUp() === true) {
+      if (machine.starting() && path.appUp() === true) {
         // The app's connections to these peers bypass the fence, so no frame would make it ask for their stage.
-        for (const { address } of listedOnUnfencedPorts(fence, evidence.evidence()))
+        for (const { address } of listedOnUnfencedPorts({ config: settings.current, env }, evidence.evidence()))
           starter?.noteWaitingFrame({ address, reached: true });
       }
       if (machine.advancedAsSingleMember()) {
@@ -257,10 +258,10 @@ export function composeAdoption(fence: FenceParts, before: RingMemory): FenceAdo
       return identity.findForeignMembers();
     },
     start() {
-      logStart(fence, machine);
+      logStart(parts, machine);
       if (!machine.starting()) void stateFile?.save(name, label, machine.stage(), machine.manualStep(), cluster);
       admission.start((rules) => {
-        void fence.setRules({ admission: rules });
+        void applyRules(parts, { admission: rules });
         starter?.querySources();
       });
       identity.start();
@@ -294,7 +295,12 @@ function marksReport(
   return { whenDown: mode.whenDown, unmarked: new Set(unmarked.filter((address) => !own.has(address))) };
 }
 
-function admissionOf({ config, ring, env, inspection: { gossip }, context }: FenceParts): FenceAdmission {
+export function composeAdmission(
+  parts: Pick<FenceParts, 'ring' | 'env' | 'settings' | 'inspection' | 'context'>,
+): FenceAdmission {
+  const { ring, env, context } = parts;
+  const { gossip } = parts.inspection;
+  const config = parts.settings.current;
   const { clock, podRecords } = env;
   return new FenceAdmission({
     config,
@@ -316,32 +322,32 @@ function admissionOf({ config, ring, env, inspection: { gossip }, context }: Fen
 }
 
 function createMachine(
-  fence: FenceParts,
+  parts: Pick<FenceParts, 'ring' | 'env' | 'settings' | 'log' | 'firstStage' | 'labels' | 'rules' | 'context' | 'path'>,
   evidence: FenceEvidence,
   probes: Probes,
   isUnused: () => boolean,
 ): OwnedStageMachine {
-  const { firstStage: first } = fence;
-  const { clock, stateFile } = fence.env;
-  const { name, label, cluster, auto, adoption } = fence.config;
+  const { firstStage: first, settings } = parts;
+  const { clock, stateFile } = parts.env;
+  const { name, label, cluster, auto, adoption } = settings.current;
   return createStageMachine({
     clock,
     start: first,
     starting: first.starting,
     auto,
-    goal: () => fence.config.goal,
+    goal: () => settings.current.goal,
     settleMs: () => autoWaitMs(evidence.situation(), adoption.settleMs),
     random: Math.random,
-    bounds: () => fence.incoming,
+    bounds: () => settings.incoming,
     step: (to) => evidence.step(to),
     needsFreshAnswers: evidence.needsFreshAnswers,
     isSingleMember: () => evidence.situation().isSingleMember,
     isUnused,
-    hasLeader: () => fence.ring.leader.controlsStage(fence.config.ownStage),
+    hasLeader: () => parts.ring.leader.controlsStage(settings.current.ownStage),
     whyManualStepNeeded: (to) =>
       whyManualStepNeeded(to, evidence.situation(), {
-        quarantine: fence.config.quarantine,
-        command: `ringfence stage ${to} --fleet --ring ${shellWord(ringIdOf(fence.config))}`,
+        quarantine: settings.current.quarantine,
+        command: `ringfence stage ${to} --fleet --ring ${shellWord(ringIdOf(settings.current))}`,
       }),
     async refresh() {
       await probes.refresh();
@@ -350,35 +356,35 @@ function createMachine(
     // Change the stage and the policy together. Otherwise a frame could be evaluated with the new stage, but with the
     // old rules about which frames carry the cluster label.
     apply(stage) {
-      fence.appLabel.enter(stage);
-      return fence.setRules({ stage, starting: false, policy: incomingPolicy(fence) });
+      parts.labels.enter(stage);
+      return applyRules(parts, { stage, starting: false, policy: incomingPolicy(parts) });
     },
-    lastOrder: () => fence.ring.lastOrder(),
+    lastOrder: () => parts.ring.lastOrder(),
     persist: (stage, manualStep) => stateFile?.save(name, label, stage, manualStep, cluster) ?? Promise.resolve(),
     onChange(change) {
       const { from, to, origin, force, by } = change;
-      fence.log('warn', changeText(change), { from, to, origin, force, by, readiness: change.step?.readiness });
-      warnWithoutRules(fence, to);
+      parts.log('warn', changeText(change), { from, to, origin, force, by, readiness: change.step?.readiness });
+      warnWithoutRules(parts, to);
     },
     onWaitReason: (text) =>
-      fence.log('info', text === undefined ? 'auto is no longer waiting' : `auto is waiting to enter ${text}`),
+      parts.log('info', text === undefined ? 'auto is no longer waiting' : `auto is waiting to enter ${text}`),
   });
 }
 
-function incomingPolicy({ incoming, appLabel }: FenceParts): ReturnType<typeof policyOf> {
-  return policyOf(incoming, appLabel.of(incoming));
+function incomingPolicy({ settings, labels }: Pick<FenceParts, 'settings' | 'labels'>): ReturnType<typeof policyOf> {
+  return policyOf(settings.incoming, labels.of(settings.incoming));
 }
 
-function warnWithoutRules(fence: FenceParts, stage: Stage): void {
-  if (stage === 'observe' || fence.context.admission().hasRules) return;
-  fence.log('warn', `NO ALLOWLIST at stage ${stage}: every address is allowed, because admit is not configured`);
+function warnWithoutRules(parts: Pick<FenceParts, 'log' | 'context'>, stage: Stage): void {
+  if (stage === 'observe' || parts.context.admission().hasRules) return;
+  parts.log('warn', `NO ALLOWLIST at stage ${stage}: every address is allowed, because admit is not configured`);
 }
 
-function logStart(fence: FenceParts, machine: OwnedStageMachine): void {
-  const first = fence.firstStage;
+function logStart(parts: Pick<FenceParts, 'log' | 'firstStage' | 'context'>, machine: OwnedStageMachine): void {
+  const first = parts.firstStage;
   const stage = machine.stage();
   if (machine.starting()) {
-    fence.log(
+    parts.log(
       'info',
       "stage not known yet: when the app starts to gossip, the fence will query its peers' fences for their stage",
       {
@@ -392,27 +398,27 @@ function logStart(fence: FenceParts, machine: OwnedStageMachine): void {
       ? ''
       : `; the requested stage was ${first.wanted}, but this fence cannot run at ${first.wanted}`;
   const source = first.isInherited ? 'the previous fence' : ORIGIN_TEXT[machine.origin()];
-  fence.log('info', `stage ${stage} from ${source}${replaced}`, {
+  parts.log('info', `stage ${stage} from ${source}${replaced}`, {
     stage,
     origin: machine.origin(),
   });
-  warnWithoutRules(fence, stage);
+  warnWithoutRules(parts, stage);
 }
 
 function startFromPeers(
-  fence: FenceParts,
+  parts: Pick<FenceParts, 'ring' | 'env' | 'settings' | 'context'>,
   machine: OwnedStageMachine,
   admission: FenceAdmission,
   fleet: Fleet,
   own: OwnAddresses,
 ): Starter {
   return createStarter({
-    clock: fence.env.clock,
-    waitMs: fence.config.adoption.strangerWaitMs,
-    foundRunning: fence.env.foundRunning ?? false,
-    choose: (peerStages) => firstStageOf(fence, peerStages),
+    clock: parts.env.clock,
+    waitMs: parts.settings.current.adoption.strangerWaitMs,
+    foundRunning: parts.env.foundRunning ?? false,
+    choose: (peerStages) => firstStageOf(parts, peerStages),
     listed: () => admission.expected(),
-    mayQuery: (address) => !own.has(address) && fence.context.admission().admits(address),
+    mayQuery: (address) => !own.has(address) && parts.context.admission().admits(address),
     queryStages: fleet.queryStages,
     begin: machine.begin,
   });
@@ -423,18 +429,21 @@ function startFromPeers(
  * the app still sends to them. It also logs addresses that have stopped sending our cluster label. Such an address
  * stays on record until it sends the label again, so the function cannot miss it between two runs.
  */
-function createPeerChangeLogger(fence: FenceParts, evidence: FenceEvidence): () => void {
-  const { name } = fence.config;
-  const { clock } = fence.env;
-  const words = () => STALE_DESTINATION_WORDS[listingOf(fence.config.sources)];
+function createPeerChangeLogger(
+  { env, settings, log }: Pick<FenceParts, 'env' | 'settings' | 'log'>,
+  evidence: FenceEvidence,
+): () => void {
+  const { name } = settings.current;
+  const { clock } = env;
+  const words = () => STALE_DESTINATION_WORDS[listingOf(settings.current.sources)];
   const fallen = createPeerLog(
     name,
     () => LABEL_LOST_WORDS,
-    (fields, message) => fence.log('warn', message, fields),
+    (fields, message) => log('warn', message, fields),
   );
   // After every pod restart, the app keeps sending for a while to an address that was removed from DNS. So log this as
   // info, not as a warning.
-  const left = createPeerLog(name, words, (fields, message) => fence.log('info', message, fields));
+  const left = createPeerLog(name, words, (fields, message) => log('info', message, fields));
   return () => {
     fallen.logChanges(evidence.labelRegressions(), clock.now());
     left.logChanges(evidence.staleDestinations(), clock.now());

@@ -20,33 +20,34 @@ import type { FenceParts } from './parts.ts';
  */
 export const REQUEST_INTERVAL_MS = { min: 60_000, max: 60 * 60_000 } as const;
 
-type Parts = Pick<FenceParts, 'config' | 'context' | 'inspection' | 'app'> & {
+type Parts = Pick<FenceParts, 'settings' | 'context' | 'inspection' | 'app'> & {
   readonly path: Pick<FenceParts['path'], 'appUp'>;
 };
 
 export class AdvertisedPortCheck {
-  readonly #fence: Parts;
+  readonly #parts: Parts;
   /** When the next request is due. Undefined while the app is down. */
   #dueMs: number | undefined;
   #waitMs: number = REQUEST_INTERVAL_MS.min;
   /** The transport on which the app last responded. */
   #transport: MemberTransport | undefined;
 
-  constructor(fence: Parts) {
-    this.#fence = fence;
+  constructor(parts: Parts) {
+    this.#parts = parts;
   }
 
   /** Called every few seconds. Never rejects. */
   async tick(): Promise<void> {
-    const { config, context, inspection, path } = this.#fence;
+    const { settings, context, inspection, path } = this.#parts;
+    const { mode } = settings.current;
     const advertised = inspection.gossip?.advertisedPort;
-    if (config.mode.kind !== 'listen' || advertised === undefined) return;
+    if (mode.kind !== 'listen' || advertised === undefined) return;
     const nowMs = context.now();
     this.#dueMs = path.appUp() === true ? (this.#dueMs ?? nowMs + SILENCE_MS) : undefined;
     if (this.#dueMs === undefined || nowMs < this.#dueMs || advertised.isReached(nowMs)) return;
     if (appSeals(context) === true && keyringInUse(context) === undefined) return;
     this.#dueMs = nowMs + this.#waitMs;
-    const hasAnswered = await this.#requestTable(advertised, config.mode).catch(() => false);
+    const hasAnswered = await this.#requestTable(advertised, mode).catch(() => false);
     this.#waitMs = hasAnswered ? REQUEST_INTERVAL_MS.min : Math.min(2 * this.#waitMs, REQUEST_INTERVAL_MS.max);
     this.#dueMs = nowMs + this.#waitMs;
   }
@@ -57,22 +58,21 @@ export class AdvertisedPortCheck {
    * table must not make a stage change look safe.
    */
   async #requestTable(advertised: AdvertisedPort, { app }: ListenMode): Promise<boolean> {
-    const fence = this.#fence;
     for (const transport of this.#transports()) {
-      const answer = await fence.app.table({ address: app.address, transport });
+      const answer = await this.#parts.app.table({ address: app.address, transport });
       if (answer.outcome === 'failed') continue;
       this.#transport = transport;
       if (answer.outcome !== 'table') return false;
       const table = advertised.readTable();
       for (const row of answer.rows) table.row(row);
-      table.end(fence.context.now());
+      table.end(this.#parts.context.now());
       return true;
     }
     return false;
   }
 
   #transports(): readonly MemberTransport[] {
-    const known = this.#transport ?? this.#fence.app.transport();
+    const known = this.#transport ?? this.#parts.app.transport();
     return known === undefined ? ['native', 'dskit'] : [known];
   }
 }

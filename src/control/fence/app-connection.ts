@@ -13,6 +13,8 @@ import type { FenceAdoption } from './adoption.ts';
 import { appAddressesFor } from './own-addresses.ts';
 import type { FenceParts } from './parts.ts';
 
+export type ConnectionParts = Pick<FenceParts, 'env' | 'tls' | 'settings' | 'labels' | 'context'>;
+
 type ConnectionOptions = MemberStreamOptions & { readonly clock: Clock; readonly keyring: Keyring | undefined };
 
 /**
@@ -29,10 +31,11 @@ export function keyringInUse(context: FenceContext): Keyring | undefined {
  * families, starting with that of the peer's address. Rejects if the app's network namespace has disappeared.
  */
 export async function sendToApp<Answer>(
-  { config: { mode }, context, env: { clock, network }, tls }: Pick<FenceParts, 'config' | 'context' | 'env' | 'tls'>,
+  { settings, context, env: { clock, network }, tls }: ConnectionParts,
   { address: peer, transport }: Omit<Contact, 'atMs'>,
   send: (options: ConnectionOptions, app: Endpoint) => Promise<Answer | undefined>,
 ): Promise<Answer | undefined> {
+  const { mode } = settings.current;
   const keyring = keyringInUse(context);
   const options = { clock, network, transport, keyring, tls: tls.streams.tls, localAddress: undefined };
   if (mode.kind === 'listen') return send(options, mode.app);
@@ -48,22 +51,22 @@ export async function sendToApp<Answer>(
  * receive the app's own cluster label, because the fence does not replace it.
  */
 export function wireConnection(
-  fence: FenceParts,
+  parts: ConnectionParts,
   { machine, identity }: Pick<FenceAdoption, 'machine' | 'identity'>,
   transport: Contact['transport'],
 ): PushPullOptions {
-  return machine.stage() === 'observe' && fence.labelModes.appLabel !== undefined
-    ? unfencedConnection(fence, transport)
-    : peerConnection(fence, transport, identity.labelMode());
+  return machine.stage() === 'observe' && parts.labels.current.appLabel !== undefined
+    ? unfencedConnection(parts, transport)
+    : peerConnection(parts, transport, identity.labelMode());
 }
 
 /**
  * Returns connection settings with the cluster label that the app itself sends, if any, as though the app had no fence.
  */
-export function unfencedConnection(fence: FenceParts, transport: Contact['transport']): PushPullOptions {
-  const { sends, appLabel = fence.context.label } = fence.labelModes;
+export function unfencedConnection(parts: ConnectionParts, transport: Contact['transport']): PushPullOptions {
+  const { sends, appLabel = parts.context.label } = parts.labels.current;
   const label = sends === 'own' ? appLabel : new Uint8Array(0);
-  const { seal, ...how } = peerConnection(fence, transport, sends);
+  const { seal, ...how } = peerConnection(parts, transport, sends);
   return { ...how, label, seal: seal && { ...seal, aad: label } };
 }
 
@@ -72,12 +75,13 @@ export function unfencedConnection(fence: FenceParts, transport: Contact['transp
  * `labelMode` determines whether the connection carries the cluster label.
  */
 export function peerConnection(
-  { config, context, labelModes, env: { clock, network }, tls }: FenceParts,
+  { settings, context, labels, env: { clock, network }, tls }: ConnectionParts,
   transport: Contact['transport'],
   labelMode: LabelMode,
 ): PushPullOptions {
   const keys = keyringInUse(context);
-  const seal = keys && sealOf({ config: { ...config, labelModes }, context }, keys, labelMode);
+  const seal =
+    keys && sealOf({ config: { ...settings.current, labelModes: labels.current }, context }, keys, labelMode);
   return {
     limits: tls.streams.limits,
     tls: tls.streams.tls,

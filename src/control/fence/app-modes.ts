@@ -11,21 +11,14 @@
 
 import type { FrameSource } from '../../core/gossip/gossip.ts';
 import { type Contact, contactOf } from '../../core/gossip/open-joins.ts';
-import {
-  type AppModes,
-  appModesOf,
-  isUnexpectedLabel,
-  type LearnedLabel,
-  learnedAt,
-} from '../../core/policy/learned-label.ts';
-import type { Stage } from '../../core/policy/stage.ts';
+import { isUnexpectedLabel } from '../../core/policy/learned-label.ts';
 import { escapeBytes } from '../../core/protocol/codec/text.ts';
-import type { FenceConfig } from '../../inputs/config/resolve.ts';
 import { appSeals } from '../../proxy/app.ts';
 import { createLabelTrial, type TryLabels } from '../identity/app-label.ts';
 import { respondsToLabel } from '../probe/ping.ts';
-import { keyringInUse, sendToApp } from './app-connection.ts';
-import type { FenceParts, LearnedModes } from './parts.ts';
+import { type ConnectionParts, keyringInUse, sendToApp } from './app-connection.ts';
+import type { FenceParts, LabelVerifier } from './parts.ts';
+import { applyRules, policyOf } from './rules.ts';
 
 const NO_LABEL = new Uint8Array(0);
 /**
@@ -34,58 +27,30 @@ const NO_LABEL = new Uint8Array(0);
  */
 const WRONG_LABEL = new TextEncoder().encode('ringfence-checks-once-that-labels-are-verified');
 
-type Parts = Pick<FenceParts, 'config' | 'firstStage' | 'ring' | 'env' | 'context' | 'tls' | 'log'>;
+type Parts = ConnectionParts & Pick<FenceParts, 'ring' | 'log' | 'rules' | 'path'>;
 
-export class AppLabelWatch implements LearnedModes {
-  readonly #fence: Parts;
-  readonly #onChange: () => Promise<void>;
+export class AppLabelWatch implements LabelVerifier {
+  readonly #parts: Parts;
   readonly #tryLabels: TryLabels;
-  #learned: LearnedLabel | undefined;
-  #modesByConfig = new WeakMap<FenceConfig, AppModes>();
 
-  /**
-   * `fence` may be incomplete at this point: the constructor needs only its `config`, `env` and `firstStage`.
-   * `onChange` is called when the app's cluster label changes, and resolves once the fence's rules reflect the change.
-   */
-  constructor(fence: Parts, onChange: () => Promise<void>) {
-    const { config, env } = fence;
-    this.#fence = fence;
-    this.#onChange = onChange;
-    // Use the stored label only if the state file's entry still applies. A new pod may have a different label than the
-    // previous pod of the same name.
-    if (fence.firstStage.isStoredStateCurrent) this.#learned = env.stateFile?.ringOf(config.name, config.label).app;
-    this.#learned = config.learned ?? this.#learned;
+  constructor(parts: Parts) {
+    this.#parts = parts;
     this.#tryLabels = createLabelTrial({
-      clock: env.clock,
+      clock: parts.env.clock,
       respondsToLabel: (label, contact) => this.#respondsToLabel(label, contact),
       onLearned: (label, contact) => this.#learn(label, contact),
     });
-  }
-
-  get learned(): LearnedLabel | undefined {
-    return this.#fence.config.learnedModes.length > 0 ? this.#learned : undefined;
-  }
-
-  of(config: FenceConfig): AppModes {
-    const modes = this.#modesByConfig.get(config) ?? appModesOf(config, this.#learned);
-    this.#modesByConfig.set(config, modes);
-    return modes;
-  }
-
-  enter(stage: Stage): void {
-    if (this.#learned !== undefined)
-      this.#set({ ...this.#learned, ...learnedAt(stage, this.#learned.label, this.#learned) });
   }
 
   /** Called for every inspected frame. */
   noteFrame(source: FrameSource): void {
     if (source.direction === 'inbound' || source.answer || source.labelState === 'malformed') return;
     const contact = contactOf(source);
-    if (contact === undefined || this.#fence.config.learnedModes.length === 0) return;
+    if (contact === undefined || this.#parts.settings.current.learnedModes.length === 0) return;
     if (this.#isUnexpected(source.label)) void this.verifyLabel(Uint8Array.from(source.label), contact);
     // By default, the fence assumes that the app sets no label. An unlabelled frame agrees with that, so there is no
     // need to verify it by pinging the app.
-    else this.#learned ??= { label: NO_LABEL, wire: 'none' };
+    else this.#parts.labels.confirmDefault();
   }
 
   async verifyLabel(label: Uint8Array, contact: Omit<Contact, 'atMs'>): Promise<void> {
@@ -99,22 +64,23 @@ export class AppLabelWatch implements LearnedModes {
    * of the peer's app, and any label that our app used in a failed join to that peer.
    */
   noteUnansweredJoin(contact: Contact): void {
-    const { config, ring } = this.#fence;
-    const { learnsLabel, sends, appLabel = config.label } = this.of(config);
-    const others = [...ring.leader.appLabelsAt(contact.address), config.label, NO_LABEL];
+    const { settings, labels, ring } = this.#parts;
+    const { label } = settings.current;
+    const { learnsLabel, sends, appLabel = label } = labels.current;
+    const others = [...ring.leader.appLabelsAt(contact.address), label, NO_LABEL];
     if (learnsLabel) void this.#tryLabels([sends === 'own' ? appLabel : NO_LABEL, ...others], contact);
   }
 
   #isUnexpected(label: Uint8Array): boolean {
-    const { config } = this.#fence;
-    return isUnexpectedLabel(this.of(config), config.label, label);
+    const { settings, labels } = this.#parts;
+    return isUnexpectedLabel(labels.current, settings.current.label, label);
   }
 
   async #respondsToLabel(label: Uint8Array, contact: Omit<Contact, 'atMs'>): Promise<boolean> {
-    const { context } = this.#fence;
+    const { context } = this.#parts;
     if (appSeals(context) === true && keyringInUse(context) === undefined) return false;
     const ping = sendToApp(
-      this.#fence,
+      this.#parts,
       contact,
       async (how, app) => (await respondsToLabel(how, app, label)) || undefined,
     );
@@ -128,10 +94,10 @@ export class AppLabelWatch implements LearnedModes {
     // same network namespace may have sent `label` instead. To detect such an app, send it a ping with a wrong label.
     const takesAny =
       label.length > 0 && contact.transport === 'dskit' && (await this.#respondsToLabel(WRONG_LABEL, contact));
-    const learned = learnedAt(this.#fence.context.snapshot().settings.stage, label, this.#learned);
-    this.#set({ ...learned, ...(takesAny && { takesAny }) });
+    const { settings, labels, context, log } = this.#parts;
+    labels.learn(label, context.snapshot().settings.stage, takesAny);
     const text = escapeBytes(label, label.length);
-    this.#fence.log(
+    log(
       'info',
       label.length > 0
         ? `the app sets the cluster label "${text}"${takesAny ? ', and also accepts any other label' : ''}`
@@ -140,11 +106,6 @@ export class AppLabelWatch implements LearnedModes {
         appLabel: text,
       },
     );
-    await this.#onChange();
-  }
-
-  #set(learned: LearnedLabel): void {
-    this.#learned = learned;
-    this.#modesByConfig = new WeakMap();
+    await applyRules(this.#parts, { policy: policyOf(settings.current, labels.current) });
   }
 }

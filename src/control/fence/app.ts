@@ -6,42 +6,39 @@ import { readFrames } from '../../core/policy/counters.ts';
 import { appSealForm } from '../../core/policy/decide.ts';
 import type { LearnedLabel } from '../../core/policy/learned-label.ts';
 import type { PushPullNode } from '../../core/protocol/messages.ts';
+import type { FenceAdmission } from '../../inputs/discovery/admission.ts';
 import { appSeals } from '../../proxy/app.ts';
 import type { MemberTransport } from '../probe/member-stream.ts';
 import { mostUsedTransport } from '../probe/ping.ts';
 import { type PushPullAnswer, pushPull } from '../probe/push-pull.ts';
 import { createSingleFlight } from '../probe/shared-answers.ts';
-import { keyringInUse, sendToApp } from './app-connection.ts';
+import { type ConnectionParts, keyringInUse, sendToApp } from './app-connection.ts';
 import type { App, AppContact, FenceParts } from './parts.ts';
 
 /** How often the fence checks whether it can request the first member table, and after how many checks it stops. */
 const FIRST_TABLE = { everyMs: 1_000, checksMax: 30 } as const;
 
-type Parts = Pick<
-  FenceParts,
-  'config' | 'context' | 'env' | 'tls' | 'labelModes' | 'appLabel' | 'inspection' | 'counterBuffers'
->;
+type Parts = ConnectionParts & Pick<FenceParts, 'inspection' | 'counterBuffers'>;
 
 export class FenceApp implements App {
-  readonly #fence: Parts;
-  readonly #listed: () => readonly string[];
+  readonly #parts: Parts;
+  readonly #admission: Pick<FenceAdmission, 'expected'>;
   readonly #dedupe = createSingleFlight<boolean>();
   #cancel = () => {};
   #recheckedMs = 0;
 
-  /** `listed` returns the addresses that DNS or the API server lists for the ring. */
-  constructor(fence: Parts, listed: () => readonly string[]) {
-    this.#fence = fence;
-    this.#listed = listed;
+  constructor(parts: Parts, admission: Pick<FenceAdmission, 'expected'>) {
+    this.#parts = parts;
+    this.#admission = admission;
   }
 
   get learned(): LearnedLabel | undefined {
-    return this.#fence.appLabel.learned;
+    return this.#parts.labels.learned;
   }
 
   transport(): MemberTransport | undefined {
-    const { transport } = this.#fence.tls.streams;
-    return transport === 'auto' ? mostUsedTransport(this.#fence.counterBuffers()) : transport;
+    const { transport } = this.#parts.tls.streams;
+    return transport === 'auto' ? mostUsedTransport(this.#parts.counterBuffers()) : transport;
   }
 
   table(contact: AppContact): Promise<PushPullAnswer> {
@@ -49,12 +46,13 @@ export class FenceApp implements App {
   }
 
   async pushRows(contact: AppContact, rows: readonly PushPullNode[], readsInstances = false): Promise<PushPullAnswer> {
-    const { labelModes, context, tls } = this.#fence;
+    const { labels, context, tls } = this.#parts;
+    const labelModes = labels.current;
     const { appLabel: label = context.label } = labelModes;
     const labelMode = labelModes.takes === 'own' ? 'own' : 'none';
     const aad = appSealForm(labelModes, labelMode === 'own') === 'label' ? label : new Uint8Array(0);
     const { limits } = tls.streams;
-    const table = await sendToApp(this.#fence, contact, async ({ keyring, ...how }, app) => {
+    const table = await sendToApp(this.#parts, contact, async ({ keyring, ...how }, app) => {
       const seal = keyring && { keyring, aad };
       const answer = await pushPull({ ...how, limits, label, labelMode, seal, readsInstances }, app, rows);
       return answer.outcome === 'failed' ? undefined : answer;
@@ -63,10 +61,10 @@ export class FenceApp implements App {
   }
 
   async refreshView(): Promise<boolean> {
-    const { config, env, inspection, tls } = this.#fence;
+    const { settings, env, inspection, tls } = this.#parts;
     // Only a transparent fence reads its app's member table. In listen mode, gossip may be bypassing the fence. A table
     // read directly from the app would hide that, and make a stage change look safe.
-    const contact = config.mode.kind === 'transparent' ? this.#contact() : undefined;
+    const contact = settings.current.mode.kind === 'transparent' ? this.#contact() : undefined;
     if (contact === undefined) return false;
     return this.#dedupe('', async () => {
       const answer = await this.table(contact).catch(() => undefined);
@@ -84,8 +82,8 @@ export class FenceApp implements App {
     // A new app's first frame is its join. Its table is still empty then, so do not delay that frame.
     const hasGossiped =
       transportBefore !== undefined ||
-      this.#fence.env.foundRunning === true ||
-      readFrames(this.#fence.counterBuffers()).some(({ direction }) => direction === 'outbound');
+      this.#parts.env.foundRunning === true ||
+      readFrames(this.#parts.counterBuffers()).some(({ direction }) => direction === 'outbound');
     if (transport === undefined || !hasGossiped || !this.#canTalkToApp()) return undefined;
     return this.table({ address: peerAddress, transport }).catch(() => undefined);
   }
@@ -97,11 +95,11 @@ export class FenceApp implements App {
    * a fresh table, the fence would keep reporting a merge for an hour because of that dead member.
    */
   recheck(): void {
-    const nowMs = this.#fence.env.clock.now();
+    const nowMs = this.#parts.env.clock.now();
     const isOld = (atMs: number) => nowMs - atMs > REAPED_MS;
     if (!isOld(this.#recheckedMs)) return;
     this.#recheckedMs = nowMs;
-    const members = this.#fence.inspection.gossip?.members(nowMs) ?? [];
+    const members = this.#parts.inspection.gossip?.members(nowMs) ?? [];
     if (members.some((one) => isAliveOrSuspect(one) && one.outside && isOld(one.lastSeenMs))) void this.refreshView();
   }
 
@@ -111,7 +109,7 @@ export class FenceApp implements App {
    * from gossip a member that has the name of another ring's pod.
    */
   start(): void {
-    if (this.#fence.env.foundRunning === true) this.#awaitFirstTable(FIRST_TABLE.checksMax);
+    if (this.#parts.env.foundRunning === true) this.#awaitFirstTable(FIRST_TABLE.checksMax);
   }
 
   stop(): void {
@@ -119,7 +117,7 @@ export class FenceApp implements App {
   }
 
   #awaitFirstTable(checksLeft: number): void {
-    const { env, inspection } = this.#fence;
+    const { env, inspection } = this.#parts;
     this.#cancel = env.clock.after(FIRST_TABLE.everyMs, () => {
       if (inspection.gossip?.tableMs() !== 0 || checksLeft === 0) return;
       if (this.#contact() === undefined) this.#awaitFirstTable(checksLeft - 1);
@@ -132,18 +130,18 @@ export class FenceApp implements App {
    * encryption, because a wrong guess would put an error in the app's log.
    */
   #contact(): AppContact | undefined {
-    const { gossip } = this.#fence.inspection;
+    const { gossip } = this.#parts.inspection;
     const transport = this.transport();
-    const address = gossip?.appAddress() ?? this.#listed()[0];
+    const address = gossip?.appAddress() ?? this.#admission.expected()[0];
     const isUnderstood = gossip?.appLabel() !== undefined && this.#canTalkToApp();
     return address !== undefined && transport !== undefined && isUnderstood ? { address, transport } : undefined;
   }
 
   /** False if the app's cluster label contradicts the settings, or if the app may encrypt and the fence has no keys. */
   #canTalkToApp(): boolean {
-    const { context, inspection, labelModes } = this.#fence;
+    const { context, inspection, labels } = this.#parts;
     const appLabel = inspection.gossip?.appLabel();
-    const hasWrongLabel = appLabel !== undefined && appLabelMismatch(appLabel, labelModes.sends) !== undefined;
+    const hasWrongLabel = appLabel !== undefined && appLabelMismatch(appLabel, labels.current.sends) !== undefined;
     return !hasWrongLabel && (appSeals(context) === false || keyringInUse(context) !== undefined);
   }
 }

@@ -21,7 +21,7 @@ import { type AnsweredFence, isOfRing } from '../probe/fleet.ts';
 import { pingAs } from '../probe/ping.ts';
 import { type PushPullOptions, pushPull } from '../probe/push-pull.ts';
 import type { FenceAdoption } from './adoption.ts';
-import { peerConnection, unfencedConnection, wireConnection } from './app-connection.ts';
+import { type ConnectionParts, peerConnection, unfencedConnection, wireConnection } from './app-connection.ts';
 import type { FenceParts } from './parts.ts';
 
 /** The timeout for a ping. */
@@ -31,25 +31,27 @@ const CONTROL_MEMBERS_MAX = 2;
 /** How many alive members are checked for a running fence, to choose those. */
 const CONTROL_CANDIDATES_MAX = 8;
 
+type Parts = ConnectionParts & Pick<FenceParts, 'ring' | 'inspection' | 'app'>;
+
 export async function examine(
-  fence: FenceParts,
+  parts: Parts,
   adoption: FenceAdoption,
   suspicion: AddressFacts,
   lastRead: ExaminationResult['unfencedTable'],
 ): Promise<ExaminationResult> {
   const { address, isAdmitted, isAppIsolated, refusal, hasLostJoin } = suspicion;
-  const ofFence = await queryFence(fence, adoption, address);
+  const ofFence = await queryFence(parts, adoption, address);
   const isOurs = ofFence.fence === 'ours';
-  if (!isOurs && ofFence.fence !== 'foreign' && hidesOurFence(fence, suspicion)) {
+  if (!isOurs && ofFence.fence !== 'foreign' && hidesOurFence(parts, suspicion)) {
     const cause = { code: 'refused', reason: 'peer_not_admitted', address, isReportedByPeer: true } as const;
     return { fence: 'ours', reportedCause: { cause, isApp: false } };
   }
   // A member can have two addresses, and gossip at only one of them. If gossip shows the member as alive, we may simply
   // be probing its unused address.
-  const isHealthy = !isAppIsolated && fence.inspection.gossip?.stateOf(ofFence.member ?? '') === 'alive';
+  const isHealthy = !isAppIsolated && parts.inspection.gossip?.stateOf(ofFence.member ?? '') === 'alive';
   if (isHealthy && ofFence.reportedCause === undefined) return { ...ofFence, reply: 'absent' };
   const labelMode = adoption.identity.labelMode();
-  const { sends, wire, appLabel } = fence.labelModes;
+  const { sends, wire, appLabel } = parts.labels.current;
   const changesLabel = adoption.machine.stage() !== 'observe' && (labelMode !== sends || appLabel !== undefined);
   const isAccused = refusal !== undefined || hasLostJoin || ofFence.reportedCause !== undefined;
   const mayBeHarmed = isAccused || (!isOurs && (changesLabel || shouldHaveFence(suspicion)));
@@ -57,7 +59,7 @@ export async function examine(
   if (ofFence.fence === 'foreign' || !mayBeHarmed || !mayBeOurs) return ofFence;
 
   const member = { address, port: adoption.portAt(address) };
-  const transport = fence.app.transport() ?? 'native';
+  const transport = parts.app.transport() ?? 'native';
   const replyTo = async (how: PushPullOptions): Promise<Reply> => {
     const startMs = how.clock.now();
     const result = await pingAs(how, member, REPLY_MS);
@@ -65,9 +67,9 @@ export async function examine(
     if (result.outcome === 'unable') return 'absent';
     const wasAccepted = result.because !== 'absent';
     if (how.clock.now() - startMs < 0.9 * REPLY_MS) return wasAccepted ? 'rebuffs' : 'absent';
-    return wasAccepted || !(await isEgressBlocked(fence, adoption, how)) ? 'hangs' : 'absent';
+    return wasAccepted || !(await isEgressBlocked(parts, adoption, how)) ? 'hangs' : 'absent';
   };
-  const reply = await replyTo(wireConnection(fence, adoption, transport));
+  const reply = await replyTo(wireConnection(parts, adoption, transport));
   // If one of our fences runs at the address, further probes are normally unnecessary. The exception is a pod that
   // sends unlabelled gossip and drops our ping. That pod's gossip must be bypassing its fence, for example because a
   // service mesh intercepts the gossip port.
@@ -75,10 +77,10 @@ export async function examine(
   if (isKnown || reply === 'absent' || reply === 'hangs' || (reply === 'answers' && !isAccused))
     return { ...ofFence, reply };
 
-  const bare = unfencedConnection(fence, transport);
+  const bare = unfencedConnection(parts, transport);
   if ((changesLabel ? await replyTo(bare) : reply) !== 'answers') {
-    const labelled = labelMode === 'own' ? reply : await replyTo(peerConnection(fence, transport, 'own'));
-    return { ...ofFence, reply, takesLabel: labelled === 'answers' && !fence.config.isLabelShared };
+    const labelled = labelMode === 'own' ? reply : await replyTo(peerConnection(parts, transport, 'own'));
+    return { ...ofFence, reply, takesLabel: labelled === 'answers' && !parts.settings.current.isLabelShared };
   }
   // `lastRead` is the member table that an earlier probe read from this member. Reuse it only while the member still
   // drops our pings. Once the member responds, the fence will retry the app's join, so it needs a fresh table to check
@@ -86,14 +88,14 @@ export async function examine(
   if (lastRead !== undefined && reply === 'rebuffs') return { ...ofFence, reply, unfencedTable: lastRead };
   const table = await pushPull(bare, member, []);
   if (table.outcome !== 'table') return { ...ofFence, reply };
-  const signsOf = fence.inspection.gossip?.signs(fence.context.now());
+  const signsOf = parts.inspection.gossip?.signs(parts.context.now());
   const isUnknownMember = (row: PushPullNode) => {
     const at = addressText(row.Addr);
     const { isOtherPod, isMisnamed } = signsOf?.(row.Name, at) ?? {};
     const isAliveOrSuspectRow = isAlive(row) || row.State === NODE_STATE.suspect;
     return (
       isAliveOrSuspectRow &&
-      (isOtherPod || isMisnamed || !(adoption.own.has(at) || fence.context.admission().admits(at)))
+      (isOtherPod || isMisnamed || !(adoption.own.has(at) || parts.context.admission().admits(at)))
     );
   };
   const writer = senderRowOf(table.rows, member.port, (at) => at === address)?.Name;
@@ -106,10 +108,10 @@ export async function examine(
  * NetworkPolicy. A connection that times out then says nothing about its destination. Members whose fences are down
  * prove nothing, because the kernel fallback drops a new pod's connections too.
  */
-async function isEgressBlocked(fence: FenceParts, adoption: FenceAdoption, how: PushPullOptions): Promise<boolean> {
+async function isEgressBlocked(parts: Parts, adoption: FenceAdoption, how: PushPullOptions): Promise<boolean> {
   const alive = adoption.evidence.evidence().filter((row) => row.state === 'alive' && !isForeignMember(row));
   const candidates = alive.slice(0, CONTROL_CANDIDATES_MAX);
-  const answers = await Promise.all(candidates.map(({ address }) => queryFence(fence, adoption, address)));
+  const answers = await Promise.all(candidates.map(({ address }) => queryFence(parts, adoption, address)));
   const controls = candidates.filter((_, i) => answers[i]?.fence === 'ours').slice(0, CONTROL_MEMBERS_MAX);
   const results = await Promise.all(controls.map(({ address, port }) => pingAs(how, { address, port }, REPLY_MS)));
   return results.length > 0 && results.every((result) => result.outcome === 'silent' && result.because === 'absent');
@@ -121,37 +123,38 @@ async function isEgressBlocked(fence: FenceParts, adoption: FenceAdoption, how: 
  * label. The local fence then receives a steady mix of labelled pings and rejected frames from an address that is not
  * on the allowlist. A load balancer hides every other sign of the remote fence.
  */
-function hidesOurFence({ inspection: { gossip }, config, context }: FenceParts, suspicion: AddressFacts): boolean {
+function hidesOurFence({ inspection: { gossip }, settings, context }: Parts, suspicion: AddressFacts): boolean {
+  const { isLabelShared } = settings.current;
   const { address, isAdmitted, hasAliveMember, refusal } = suspicion;
-  if (gossip === undefined || config.isLabelShared || isAdmitted || hasAliveMember || refusal?.direction !== 'inbound')
+  if (gossip === undefined || isLabelShared || isAdmitted || hasAliveMember || refusal?.direction !== 'inbound')
     return false;
   const lastMs = Math.min(refusal.lastMs, gossip.labelledPingMs(address));
   const goesOn = lastMs - refusal.firstMs > CUT_OFF_MS.confirmAfter && context.now() - lastMs < CUT_OFF_MS.clearAfter;
   return goesOn && gossip.secondAddress(address)?.member === undefined;
 }
 
-async function queryFence(fence: FenceParts, adoption: FenceAdoption, address: string): Promise<ExaminationResult> {
-  const fromLeader = fence.ring.leader.fencesAt(address);
-  const answer = fromLeader ?? (fence.env.adminPort === 0 ? undefined : await adoption.probes.queryAdmin(address));
+async function queryFence(parts: Parts, adoption: FenceAdoption, address: string): Promise<ExaminationResult> {
+  const fromLeader = parts.ring.leader.fencesAt(address);
+  const answer = fromLeader ?? (parts.env.adminPort === 0 ? undefined : await adoption.probes.queryAdmin(address));
   if (answer?.outcome !== 'fences') return { fence: answer?.outcome ?? 'unknown' };
-  const ours = answer.fences.find((one) => isOfRing(one, fence.config));
+  const ours = answer.fences.find((one) => isOfRing(one, parts.settings.current));
   // The responding fence may report our ring's name, but belong to a ring of the same name in another Kubernetes
   // cluster. Treat such a fence as foreign. A separate finding reports the name clash.
   const isNamesake =
     fromLeader === undefined &&
-    lacksListing(fence.context.admission(), address) &&
-    ours?.installation !== fence.config.installation;
+    lacksListing(parts.context.admission(), address) &&
+    ours?.installation !== parts.settings.current.installation;
   if (ours === undefined || isNamesake) return { fence: 'foreign' };
-  return { fence: 'ours', member: ours.member ?? undefined, reportedCause: reportedCause(ours, fence, adoption) };
+  return { fence: 'ours', member: ours.member ?? undefined, reportedCause: reportedCause(ours, parts, adoption) };
 }
 
 function reportedCause(
   other: AnsweredFence,
-  fence: FenceParts,
+  parts: Parts,
   adoption: FenceAdoption,
 ): ExaminationResult['reportedCause'] {
   const { refusals = [], stage, starting } = other;
-  const gap = starting ? undefined : stageGapTo(stage, fence, adoption);
+  const gap = starting ? undefined : stageGapTo(stage, parts, adoption);
   if (gap !== undefined) return { cause: { code: 'stages_apart', ...gap }, isApp: gap.higher === stage };
   const refusal = refusals.find(({ address, isApp }) => isApp || adoption.own.has(address));
   if (refusal === undefined) return undefined;
@@ -165,10 +168,10 @@ function reportedCause(
  */
 export function stageGapTo(
   other: Stage,
-  { labelModes }: FenceParts,
+  { labels }: Pick<FenceParts, 'labels'>,
   { machine }: FenceAdoption,
 ): Record<'lower' | 'higher', Stage> | undefined {
   const own = machine.stage();
   const [lower, higher] = isBelow(own, other) ? [own, other] : [other, own];
-  return !machine.starting() && wouldCutOff(lower, higher, labelModes) ? { lower, higher } : undefined;
+  return !machine.starting() && wouldCutOff(lower, higher, labels.current) ? { lower, higher } : undefined;
 }

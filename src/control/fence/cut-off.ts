@@ -12,6 +12,7 @@ import { currentCutOff } from '../identity/cut-off-report.ts';
 import type { VetoedJoin } from '../identity/join-retries.ts';
 import { REJECTION_ROWS_MAX } from '../telemetry/recent-rejections.ts';
 import type { FenceAdoption } from './adoption.ts';
+import type { ConnectionParts } from './app-connection.ts';
 import { examine, stageGapTo } from './cut-off-probes.ts';
 import type { FenceParts } from './parts.ts';
 
@@ -21,8 +22,10 @@ import type { FenceParts } from './parts.ts';
  */
 const DIALLED_MAX = 4;
 
+type Parts = ConnectionParts & Pick<FenceParts, 'ring' | 'rejections' | 'proofs' | 'inspection' | 'app'>;
+
 export function composeCutOffWatch(
-  fence: FenceParts,
+  parts: Parts,
   adoption: FenceAdoption,
   vetoed: () => readonly VetoedJoin[],
 ): CutOffWatch {
@@ -33,9 +36,9 @@ export function composeCutOffWatch(
    */
   let guarded = new Map<string, string>();
   return new CutOffWatch({
-    clock: fence.env.clock,
-    examine: (...asked) => examine(fence, adoption, ...asked),
-    refresh: () => void Promise.all([fence.app.refreshView(), adoption.probes.fleet.refresh()]),
+    clock: parts.env.clock,
+    examine: (...asked) => examine(parts, adoption, ...asked),
+    refresh: () => void Promise.all([parts.app.refreshView(), adoption.probes.fleet.refresh()]),
     snapshot() {
       const before = guarded;
       guarded = new Map();
@@ -44,8 +47,8 @@ export function composeCutOffWatch(
         const known = fence?.outcome === 'fence' ? name : before.get(address);
         if (known !== undefined && state !== 'left' && (listed || known === name)) guarded.set(address, known);
       }
-      rememberUnfencedLosses(fence, adoption, evidence);
-      return snapshotOf(fence, adoption, guarded, vetoed());
+      rememberUnfencedLosses(parts, adoption, evidence);
+      return snapshotOf(parts, adoption, guarded, vetoed());
     },
   });
 }
@@ -54,14 +57,14 @@ export function composeCutOffWatch(
  * Returns the cut-off members that `watch` has detected, for use in reports. Each entry is first updated with the
  * member's current state (identity/cut-off-report.ts).
  */
-export function reportedCutOffs(fence: FenceParts, adoption: FenceAdoption, watch: CutOffWatch): readonly CutOff[] {
+export function reportedCutOffs(parts: Parts, adoption: FenceAdoption, watch: CutOffWatch): readonly CutOff[] {
   const cutOffs = watch.all();
   if (cutOffs.length === 0) return [];
   const situation = adoption.evidence.situation();
   // If gossip can no longer be read, the member table is stale.
   const isReadable = situation.inspects && whyUnreadable(situation) === undefined;
   const rows = watchedMembers(situation.evidence, adoption);
-  const shared = fence.rejections
+  const shared = parts.rejections
     .rejections(REJECTION_ROWS_MAX)
     .filter(({ reason, lastMs }) => reason === 'peer_foreign' && situation.nowMs - lastMs <= SHARED_ADDRESS_MS);
   return cutOffs.flatMap((cutOff) => {
@@ -87,24 +90,24 @@ function watchedMembers(evidence: readonly Evidence[], { portAt }: FenceAdoption
  * failed join, so that the join is retried once the member has a fence. The cut-off detection alone does not cover this
  * case, because the member's fence may start before the member is reported as cut off.
  */
-function rememberUnfencedLosses(fence: FenceParts, adoption: FenceAdoption, evidence: readonly Evidence[]): void {
+function rememberUnfencedLosses(parts: Parts, adoption: FenceAdoption, evidence: readonly Evidence[]): void {
   if (adoption.identity.labelMode() !== 'own') return;
-  const nowMs = fence.context.now();
+  const nowMs = parts.context.now();
   for (const { address, listed, state, unlabelled } of evidence) {
     const isFailing = state === 'suspect' || state === 'dead';
     const lacksLabel = unlabelled !== undefined && nowMs - unlabelled.lastMs <= CUT_OFF_MS.clearAfter;
     if (listed && isFailing && lacksLabel)
-      fence.inspection.gossip?.openJoins.renew(address, nowMs, fence.app.transport());
+      parts.inspection.gossip?.openJoins.renew(address, nowMs, parts.app.transport());
   }
 }
 
 function snapshotOf(
-  fence: FenceParts,
+  parts: Parts,
   adoption: FenceAdoption,
   guarded: ReadonlyMap<string, string>,
   vetoed: readonly VetoedJoin[],
 ): RingSnapshot {
-  const { context, env, inspection } = fence;
+  const { context, env, inspection } = parts;
   const { own, admission } = adoption;
   const situation = adoption.evidence.situation();
   const { nowMs, tableMs, inspects } = situation;
@@ -115,20 +118,20 @@ function snapshotOf(
   const traffic = lazy(() => context.peers.records(nowMs).filter(({ address }) => !own.has(address)));
   // Choose the timestamp that shows when gossip last passed the fence. This is normally when the app last sent a frame.
   // In listen mode, the fence sees only inbound traffic, so use the time when a frame with our label last arrived.
-  const passed = fence.config.mode.kind === 'listen' ? 'lastOwnMs' : 'lastSentMs';
+  const passed = parts.settings.current.mode.kind === 'listen' ? 'lastOwnMs' : 'lastSentMs';
   const passedMs = lazy(() => traffic().reduce((ms, one) => Math.max(ms, one[passed]), 0));
-  const foreignPeers = lazy(() => fence.rejections.foreignPeers(nowMs));
+  const foreignPeers = lazy(() => parts.rejections.foreignPeers(nowMs));
   const isRecent = (atMs = 0) => atMs > 0 && nowMs - atMs <= CUT_OFF_MS.firstExamination;
   const sendsLabel = adoption.identity.labelMode() === 'own';
 
   const isFailing = ({ address, listed, state, unlabelled, fence: other }: Evidence): boolean => {
     const stage = other?.outcome === 'fence' && !other.starting ? other.stage : undefined;
-    if (stage !== undefined && stageGapTo(stage, fence, adoption) !== undefined) return true;
+    if (stage !== undefined && stageGapTo(stage, parts, adoption) !== undefined) return true;
     if (!listed && !guarded.has(address)) return false;
     if (sendsLabel && stage !== 'accept' && isRecent(unlabelled?.lastMs)) return true;
     return state === 'suspect' || (tableMs > 0 && !aliveAddresses.has(address));
   };
-  const rejections = fence.rejections.rejections(REJECTION_ROWS_MAX);
+  const rejections = parts.rejections.rejections(REJECTION_ROWS_MAX);
   const recentlyDialled = (): readonly { readonly address: string }[] => {
     const sentTo = traffic().filter(({ lastSentMs }) => isRecent(lastSentMs));
     // Also include the addresses that the app tried to join, but that the local fence rejected as reassigned
@@ -149,7 +152,7 @@ function snapshotOf(
       const pod = podAt(address);
       const isListed = admission.namedBy(address) === 'listing';
       const hasOtherLabel = !isListed && foreignPeers().has(address);
-      const isOtherPod = pod?.rings.includes(ringIdOf(fence.config)) === false;
+      const isOtherPod = pod?.rings.includes(ringIdOf(parts.settings.current)) === false;
       const hasNoMember = adoption.evidence.isSpare(address) || adoption.evidence.isIdle(address);
       if (own.has(address) || hasOtherLabel || isOtherPod || hasNoMember) return undefined;
       // An app that does not listen on its gossip port takes no part in the ring, so rejecting traffic to it cuts
@@ -161,7 +164,7 @@ function snapshotOf(
       const lacksLabel =
         refusal?.reason === 'label_missing' &&
         situation.stage === 'enforce' &&
-        fence.proofs.ownLabelMs(address) < refusal.lastMs;
+        parts.proofs.ownLabelMs(address) < refusal.lastMs;
       return {
         address,
         refusal,

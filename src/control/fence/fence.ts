@@ -22,23 +22,26 @@ import { NO_RING } from '../adoption/state-file.ts';
 import type { CutOffWatch } from '../identity/cut-off.ts';
 import type { Neighbours } from '../identity/neighbours.ts';
 import { createRecentRejections, type RecentRejections } from '../telemetry/recent-rejections.ts';
-import { composeAdoption, type FenceAdoption, firstStageOf } from './adoption.ts';
+import { composeAdmission, composeAdoption, type FenceAdoption, firstStageOf } from './adoption.ts';
 import { AdvertisedPortCheck } from './advertised-port.ts';
 import { FenceApp } from './app.ts';
 import { AppLabelWatch } from './app-modes.ts';
 import { composeCutOffWatch, reportedCutOffs } from './cut-off.ts';
+import type { PathParts } from './engines.ts';
 import { composeInspection, type FenceInspection } from './inspection.ts';
 import { createKernelFallbackSync } from './kernel-fallback-sync.ts';
 import { KernelPath } from './kernel-path.ts';
 import { NO_LEADER } from './leader.ts';
+import { LearnedModes } from './learned-modes.ts';
 import { mergeAlarmsOf, mergeWarningsOf } from './merge-findings.ts';
 import { composeNeighbours } from './neighbours.ts';
 import { isAdvancing } from './pace.ts';
 import type { FenceEnv, FenceParts, FenceRing } from './parts.ts';
 import { admissionSettings, PendingStage } from './reconfigure.ts';
 import { composeRepairs, type Repairs } from './repairs.ts';
-import { FenceRuleSet, policyOf, type RulesChange } from './rules.ts';
+import { applyRules, FenceRuleSet, policyOf } from './rules.ts';
 import { isRingHealthy, ScanThrottle } from './scan-throttle.ts';
+import { FenceSettings } from './settings.ts';
 import type { FenceState } from './state.ts';
 import { SymptomWatch } from './symptoms.ts';
 
@@ -50,35 +53,37 @@ interface Secrets {
   readonly tls: FenceTls;
 }
 
-export class Fence<Path extends DataPath = DataPath> implements FenceState, FenceParts {
+type PathInputs = Pick<FenceParts, 'env' | 'settings' | 'rules' | 'inspection'>;
+type TimedContext = FenceContext & { readonly pendingFrames: TimedPendingFrames };
+
+export class Fence<Path extends DataPath = DataPath> implements FenceState {
   readonly ring: FenceRing;
   readonly env: FenceEnv;
+  readonly settings: FenceSettings;
+  readonly log: FenceParts['log'];
   readonly firstStage: FirstStage;
+  readonly labels: LearnedModes;
   readonly appLabel: AppLabelWatch;
-  readonly app: FenceApp = new FenceApp(this, () => this.adoption.admission.expected());
+  readonly app: FenceApp;
   readonly rules: FenceRuleSet;
   readonly rejections: RecentRejections;
   readonly proofs: LabelProofs;
   readonly tls: FenceTls;
   readonly inspection: FenceInspection;
-  readonly context: FenceContext;
+  readonly context: TimedContext;
   readonly adoption: FenceAdoption & FenceState['adoption'];
   readonly symptoms: SymptomWatch;
   readonly rest: ScanThrottle;
   readonly path: Path;
   readonly engineReason: string;
-  readonly #counterBuffer = new SharedArrayBuffer(COUNTER_BYTES);
-  readonly #peersBuffer: SharedArrayBuffer;
-  readonly #pendingFrames: TimedPendingFrames;
-  readonly #advertisedPort = new AdvertisedPortCheck(this);
+  readonly counterBuffers: FenceParts['counterBuffers'];
+  readonly #advertisedPort: AdvertisedPortCheck;
   readonly #pendingStage = new PendingStage();
   readonly #repairs: Repairs;
   readonly #cutOffs: CutOffWatch;
   readonly #neighbours: Neighbours | undefined;
   readonly #kernelPath: KernelPath;
   readonly #syncKernelFallback: () => void;
-  #config: FenceConfig;
-  #incoming: FenceConfig | undefined;
 
   /**
    * Creates the fence that `config` describes. Its sockets stay closed until `start`. Rejects with a FileError if its
@@ -87,14 +92,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
   static async create(config: FenceConfig, ring: FenceRing, env: FenceEnv): Promise<Fence> {
     // The engine thread takes a while to start, so read the secret files in the meantime.
     const [secrets, engine] = await Promise.all([openSecrets(config, env), env.engines.choose(config, env.network)]);
-    return new Fence(config, ring, env, secrets, engine.why, (fence) =>
-      engine.createPath({
-        context: fence.context,
-        streams: secrets.tls.streams,
-        worker: fence.#workerOptions(),
-        counterBuffer: fence.#counterBuffer,
-      }),
-    );
+    return new Fence(config, ring, env, secrets, engine.why, (parts) => engine.createPath(parts));
   }
 
   /**
@@ -109,79 +107,94 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
     const secrets = await openSecrets(config, env);
     const { ListenPath } = await import('../../proxy/listen/listen.ts');
     const options = { listen: config.mode.listen, app: config.mode.app, streams: secrets.tls.streams };
-    const createPath = ({ context }: Fence) => new ListenPath(context, options);
+    const createPath = ({ context }: PathParts) => new ListenPath(context, options);
     return new Fence(config, ring, env, secrets, 'the app runs in this process', createPath);
   }
 
+  /**
+   * Creates the parts in dependency order. Three of them must call parts that are created later: the data path reports
+   * frames, inspection reads the allowlist, and the scan throttle watches for changes. Those calls are the callbacks in
+   * the `#create` methods below. None of them calls a later part before `inspection.start`.
+   */
   private constructor(
     config: FenceConfig,
     ring: FenceRing,
     env: FenceEnv,
     { keys, tls }: Secrets,
     engineReason: string,
-    createPath: (fence: Fence) => Path,
+    createPath: (parts: PathParts) => Path,
   ) {
-    this.#config = config;
+    const settings = new FenceSettings(config);
+    this.settings = settings;
     this.ring = ring;
     this.env = env;
     this.tls = tls;
     this.engineReason = engineReason;
-    this.firstStage = firstStageOf(this);
-    this.appLabel = new AppLabelWatch(this, () => this.#applyPolicy());
-    this.rules = new FenceRuleSet(config, this.labelModes, this.firstStage);
-    this.rejections = createRecentRejections({ windowMs: config.memory.windowMs });
-    this.#peersBuffer = new SharedArrayBuffer(peerTableBytes(config.memory.peers));
-    const peers = createPeerTable(this.#peersBuffer, config.memory);
-    this.proofs = createLabelProofs(peers, (address) => !isLabelProofAt(this.#config, this.rules.admission, address));
-    this.#pendingFrames = createTimedPendingFrames({
-      canAsk: () => canAsk(this.rules.current.admission),
-      starting: () => this.rules.current.starting,
-      ask: (peer) => this.adoption.lookUpPeer(peer),
-      now: env.clock.now,
-      ...waitLimitsOf(config),
-    });
-    this.inspection = this.#createInspection(keys);
-    this.context = this.#createContext(peers);
+    this.log = (level, message, fields) => env.sink.log(settings.current.name, level, message, fields);
+    this.firstStage = firstStageOf({ ring, env, settings });
     const before = env.stateFile?.ringOf(config.name, config.label) ?? NO_RING;
-    this.rest = this.#createRest();
-    const adoption = composeAdoption(this, before);
-    const cutOffs = () => reportedCutOffs(this, adoption, this.#cutOffs);
-    this.#repairs = composeRepairs(this, adoption, () => this.#cutOffs);
-    this.#cutOffs = composeCutOffWatch(this, adoption, this.#repairs.vetoed);
-    this.#neighbours = composeNeighbours(this, adoption);
-    this.#syncKernelFallback = createKernelFallbackSync(this, adoption.evidence, before);
-    this.#kernelPath = new KernelPath(this, adoption);
-    this.symptoms = new SymptomWatch(this, adoption);
+    // A new pod may have a different label than the previous pod of the same name.
+    this.labels = new LearnedModes(settings, this.firstStage.isStoredStateCurrent ? before.app : undefined);
+    const rules = new FenceRuleSet(config, this.labels.current, this.firstStage);
+    this.rules = rules;
+    this.rejections = createRecentRejections({ windowMs: config.memory.windowMs });
+
+    const counterBuffer = new SharedArrayBuffer(COUNTER_BYTES);
+    const peersBuffer = new SharedArrayBuffer(peerTableBytes(config.memory.peers));
+    const peers = createPeerTable(peersBuffer, config.memory);
+    const proofs = createLabelProofs(peers, (address) => !isLabelProofAt(settings.current, rules.admission, address));
+    const inspection = this.#createInspection({ env, settings, rules, proofs }, keys);
+    const context = this.#createContext({ env, settings, rules, inspection }, peers, counterBuffer);
+    const worker = this.#createWorkerOptions({ env, settings, rules, inspection }, peersBuffer);
+    const path = createPath({ context, streams: tls.streams, worker, counterBuffer });
+    this.proofs = proofs;
+    this.inspection = inspection;
+    this.context = context;
+    this.path = path;
+    this.counterBuffers = () => [counterBuffer, ...path.counterBuffers()];
+
+    const { log, firstStage, labels, rejections, counterBuffers } = this;
+    const base = { ring, env, tls, settings, log, labels, rules, inspection, context, path, counterBuffers };
+    const admission = composeAdmission(base);
+    this.appLabel = new AppLabelWatch(base);
+    this.app = new FenceApp(base, admission);
+    this.rest = this.#createRest(base);
+
+    const parts = { ...base, firstStage, rejections, proofs, appLabel: this.appLabel, app: this.app, rest: this.rest };
+    const adoption = composeAdoption(parts, admission, before);
+    // Repairs retry the joins of cut-off members, and a vetoed retry is a sign that a member is cut off.
+    this.#repairs = composeRepairs(parts, adoption, () => this.#cutOffs);
+    this.#cutOffs = composeCutOffWatch(parts, adoption, this.#repairs.vetoed);
+    this.#neighbours = composeNeighbours(parts, adoption);
+    this.#syncKernelFallback = createKernelFallbackSync(parts, adoption.evidence, before);
+    this.#kernelPath = new KernelPath(parts, adoption);
+    this.#advertisedPort = new AdvertisedPortCheck(parts);
+    this.symptoms = new SymptomWatch(parts, adoption);
     const { rejoin, withoutKeys, vetoed } = this.#repairs;
     this.adoption = {
       ...adoption,
       rejoin,
-      cutOffs,
+      cutOffs: () => reportedCutOffs(parts, adoption, this.#cutOffs),
       lastCutOffMs: () => this.#cutOffs.lastCutOffMs(),
       unreachable: () => adoption.identity.unreachable.all(),
       joinsWithoutKeys: withoutKeys,
       vetoedJoins: vetoed,
       kernelPath: this.#kernelPath,
     };
-    this.rules.change({ admission: this.adoption.admission.rules() });
-    this.inspection.start(
-      () => this.path.payloadRulesChanged(),
+    rules.change({ admission: admission.rules() });
+    inspection.start(
+      () => path.payloadRulesChanged(),
       () => void this.#tick(),
     );
-    this.path = createPath(this);
     tls.start();
   }
 
   get config(): FenceConfig {
-    return this.#config;
-  }
-
-  get incoming(): FenceConfig {
-    return this.#incoming ?? this.#config;
+    return this.settings.current;
   }
 
   get labelModes(): AppModes {
-    return this.appLabel.of(this.#config);
+    return this.labels.current;
   }
 
   /** Opens the sockets. Rejects with a StartError, in which case the caller must stop the fence. */
@@ -202,7 +215,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
     this.inspection.stop();
     this.tls.stop();
     const cut = await this.path.stop();
-    this.#pendingFrames.stop();
+    this.context.pendingFrames.stop();
     return cut;
   }
 
@@ -214,25 +227,25 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
   async reconfigure(next: FenceConfig, { onlyCheck = false } = {}): Promise<string | undefined> {
     const { admission, machine } = this.adoption;
     const admitted = admissionSettings(next);
-    if (!isDeepStrictEqual(admitted, admissionSettings(this.#config))) {
-      this.#config = { ...this.#config, ...admitted, installation: next.installation };
+    if (!isDeepStrictEqual(admitted, admissionSettings(this.config))) {
+      this.settings.current = { ...this.config, ...admitted, installation: next.installation };
       admission.change(admitted);
-      await this.setRules({ admission: admission.rules() });
+      await applyRules(this, { admission: admission.rules() });
     }
     const { secondLabel, isLabelShared } = next;
-    if (!isDeepStrictEqual(secondLabel, this.#config.secondLabel) || isLabelShared !== this.#config.isLabelShared) {
-      this.#config = { ...this.#config, secondLabel, isLabelShared };
+    if (!isDeepStrictEqual(secondLabel, this.config.secondLabel) || isLabelShared !== this.config.isLabelShared) {
+      this.settings.current = { ...this.config, secondLabel, isLabelShared };
       await this.#applyPolicy();
     }
-    const request = this.#pendingStage.requestFor(next, this.#config, machine);
-    this.#incoming = next;
+    const request = this.#pendingStage.requestFor(next, this.config, machine);
+    this.settings.pending = next;
     try {
       if (onlyCheck) return request && machine.refusal(request)?.why;
       const answer = request && (await machine.request(request));
       if (answer?.ok === false) return answer.why;
-      this.#config = next;
+      this.settings.current = next;
     } finally {
-      this.#incoming = undefined;
+      this.settings.pending = undefined;
     }
     // If a user has lowered the stage, turning `auto` on normally lets the fence advance again. A gateway's fence is an
     // exception, because its `auto` setting comes from the Helm chart's values, which apply to many rings. Someone may
@@ -242,25 +255,15 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
     return undefined;
   }
 
-  setRules(change: RulesChange): Promise<void> {
-    this.rules.change(change);
-    return this.path.rulesChanged();
-  }
-
-  counterBuffers(): readonly ArrayBufferLike[] {
-    return [this.#counterBuffer, ...this.path.counterBuffers()];
-  }
-
-  log(level: 'info' | 'warn', message: string, fields?: object): void {
-    this.env.sink.log(this.#config.name, level, message, fields);
-  }
-
   #applyPolicy(): Promise<void> {
-    return this.setRules({ policy: policyOf(this.#config, this.labelModes) });
+    return applyRules(this, { policy: policyOf(this.config, this.labelModes) });
   }
 
-  #createInspection(keys: GossipKeys): FenceInspection {
-    const { config, env, rules, proofs } = this;
+  #createInspection(
+    { env, settings, rules, proofs }: Pick<FenceParts, 'env' | 'settings' | 'rules' | 'proofs'>,
+    keys: GossipKeys,
+  ): FenceInspection {
+    const config = settings.current;
     const isObserving = () => rules.current.policy.stage === 'observe';
     const podsIn = env.pods && trackOtherPods(env.pods, proofs.ownLabelMs);
     const otherPods = (): OtherPods => {
@@ -285,7 +288,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
       // A configuration reload may turn on quarantine and set the stage to `accept` at the same time. The safety check
       // for that stage change must run with quarantine on. So at `observe`, read the setting from the configuration
       // that is being loaded. This is harmless, because quarantine has no effect on traffic at `observe`.
-      quarantine: () => (isObserving() ? this.incoming : this.config).quarantine,
+      quarantine: () => (isObserving() ? settings.incoming : settings.current).quarantine,
       otherPods,
       pods: env.pods,
       graceMs: () => this.config.graceMs,
@@ -307,19 +310,29 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
     });
   }
 
-  #createContext(peers: PeerTable): FenceContext {
-    const { name, label } = this.config;
-    const { rules, env } = this;
+  #createContext(
+    { env, settings, rules, inspection }: PathInputs,
+    peers: PeerTable,
+    counters: SharedArrayBuffer,
+  ): TimedContext {
+    const { name, label } = settings.current;
+    const pendingFrames = createTimedPendingFrames({
+      canAsk: () => canAsk(rules.current.admission),
+      starting: () => rules.current.starting,
+      ask: (peer) => this.adoption.lookUpPeer(peer),
+      now: env.clock.now,
+      ...waitLimitsOf(settings.current),
+    });
     return {
       name,
       label,
       snapshot: () => rules.snapshot,
       admission: () => rules.admission,
       starting: () => rules.current.starting,
-      pendingFrames: this.#pendingFrames,
+      pendingFrames,
       peers,
-      counters: createCounters(this.#counterBuffer),
-      payload: this.inspection.payload,
+      counters: createCounters(counters),
+      payload: inspection.payload,
       now: env.clock.now,
       onRejection: (rejection) => this.#noteRejection(rejection),
       onLabelOverMtu: (datagram) =>
@@ -336,12 +349,15 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
     };
   }
 
-  #createRest(): ScanThrottle {
-    const { gossip } = this.inspection;
-    const { now } = this.env.clock;
+  #createRest({
+    env,
+    settings,
+    inspection: { gossip },
+  }: Pick<FenceParts, 'env' | 'settings' | 'inspection'>): ScanThrottle {
+    const { now } = env.clock;
     return new ScanThrottle({
       now,
-      windowMs: this.config.memory.windowMs,
+      windowMs: settings.current.memory.windowMs,
       watchedValues: () => [
         this.config,
         this.rules.current,
@@ -368,18 +384,21 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState, Fenc
     });
   }
 
-  #workerOptions(): WorkerOptions {
-    const { config, inspection } = this;
+  #createWorkerOptions(
+    { env, settings, rules, inspection }: PathInputs,
+    peersBuffer: SharedArrayBuffer,
+  ): WorkerOptions {
+    const config = settings.current;
     return {
       label: config.label,
-      peersBuffer: this.#peersBuffer,
+      peersBuffer,
       peers: config.memory,
-      rules: () => this.rules.current,
+      rules: () => rules.current,
       ask: (peer) => this.adoption.lookUpPeer(peer),
       waits: waitLimitsOf(config),
       floodPacketsPerSecond: config.floodPacketsPerSecond,
       payload: inspection.rules,
-      pods: this.env.pods,
+      pods: env.pods,
       queues: inspection.queues,
       inspect: inspection.inspect,
     };

@@ -33,7 +33,22 @@ import type { FenceParts } from './parts.ts';
 import type { Probes } from './probes.ts';
 import type { UnusedPort } from './unused-port.ts';
 
-interface IdentityParts {
+type Parts = Pick<
+  FenceParts,
+  | 'ring'
+  | 'env'
+  | 'settings'
+  | 'labels'
+  | 'proofs'
+  | 'inspection'
+  | 'context'
+  | 'counterBuffers'
+  | 'appLabel'
+  | 'app'
+  | 'rest'
+>;
+
+interface AdoptionParts {
   /** The ring data from the state file. */
   readonly before: RingMemory;
   readonly admission: FenceAdmission;
@@ -69,14 +84,14 @@ export interface FenceIdentity {
   stop(): void;
 }
 
-export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceIdentity {
-  const { context } = fence;
-  const { clock, adminPort, pods, podRecords } = fence.env;
-  const { gossip } = fence.inspection;
-  const { admission, evidence, probes, own, stage } = parts;
-  const { ownLabelMs } = fence.proofs;
+export function composeIdentity(parts: Parts, adoption: AdoptionParts): FenceIdentity {
+  const { context, settings } = parts;
+  const { clock, adminPort, pods, podRecords } = parts.env;
+  const { gossip } = parts.inspection;
+  const { admission, evidence, probes, own, stage } = adoption;
+  const { ownLabelMs } = parts.proofs;
   const labelMode = () => {
-    const { wire } = fence.labelModes;
+    const { wire } = parts.labels.current;
     const now = stage();
     return now === 'observe' ? wire : wireLabelMode(now, wire);
   };
@@ -85,23 +100,23 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
   // closed.
   const round = () => (isStopped ? undefined : probes.pinger.round(labelMode()));
   const checkLabel = createLabelCheck({
-    round: () => (labelMode() === 'own' && !fence.config.isLabelShared ? round() : undefined),
-    portAt: parts.portAt,
+    round: () => (labelMode() === 'own' && !settings.current.isLabelShared ? round() : undefined),
+    portAt: adoption.portAt,
     ownLabelMs,
     now: context.now,
   });
-  const share = fence.ring.answers.paced;
-  const times = lookupTimesFor(fence.config.adoption.strangerWaitMs);
+  const share = parts.ring.answers.paced;
+  const times = lookupTimesFor(settings.current.adoption.strangerWaitMs);
   const accepts = (claim: Claim): Promise<boolean> => admission.allowances.accepts(claim, times.nextCheckMs);
   const fenceClaimOptions: FenceClaimOptions = {
-    config: () => fence.config,
+    config: () => settings.current,
     lacksListing: (address) => lacksListing(context.admission(), address),
-    roster: (address) => fence.ring.leader.fencesAt(address),
+    roster: (address) => parts.ring.leader.fencesAt(address),
     query: async (address) => (isStopped ? undefined : probes.queryAdmin(address)),
     accepts,
     directory: pods,
-    isOwnPod: (uid) => podRecords?.get(uid)?.rings.includes(fence.config.cluster) === true,
-    onPodFound: (uid, address) => fence.env.onPodFound?.(uid, address),
+    isOwnPod: (uid) => podRecords?.get(uid)?.rings.includes(settings.current.cluster) === true,
+    onPodFound: (uid, address) => parts.env.onPodFound?.(uid, address),
     now: () => clock.now(),
   };
   // Do not ping a member that is a pod of another ring. Such a pod may have entered our gossip before the API server
@@ -124,7 +139,7 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
     return claim !== undefined && accepts(claim);
   };
   const probeIdentity = checks.createProbe([checks.respondsWithOwnLabel, hasFenceOfRing]);
-  const known = composeKnownMembers(fence, parts, checks);
+  const known = composeKnownMembers(parts, adoption, checks);
   const owners = createAddressOwners({
     clock,
     at: (address) => (stage() === 'observe' ? [] : known.at(address)),
@@ -179,7 +194,7 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
     clock,
     round,
     async isFenceDown(address) {
-      const pod = fence.env.podAt?.(address);
+      const pod = parts.env.podAt?.(address);
       const shouldHaveFence = pod !== undefined && pod.whySkipped === undefined;
       return shouldHaveFence && adminPort !== 0 && !isStopped && (await probes.queryAdmin(address)).outcome === 'none';
     },
@@ -200,7 +215,7 @@ export function composeIdentity(fence: FenceParts, parts: IdentityParts): FenceI
     async lookUp(peer) {
       const { address, appFrame } = peer;
       if (appFrame !== undefined)
-        await fence.appLabel.verifyLabel(appFrame.label, { address, transport: appFrame.transport });
+        await parts.appLabel.verifyLabel(appFrame.label, { address, transport: appFrame.transport });
       else if (peer.mayHaveLeft === true) {
         await known.findMembersAt(address);
         await owners.check(address);
@@ -248,32 +263,32 @@ interface KnownMembers {
  * members that it has confirmed by probing their address.
  */
 function composeKnownMembers(
-  fence: FenceParts,
-  { before, admission, evidence, unusedPort, stage }: IdentityParts,
+  parts: Parts,
+  { before, admission, evidence, unusedPort, stage }: AdoptionParts,
   checks: AddressChecks,
 ): KnownMembers {
-  const { context } = fence;
-  const { clock, stateFile, podUid } = fence.env;
-  const { gossip } = fence.inspection;
-  const { name, label, memory } = fence.config;
+  const { context, settings } = parts;
+  const { clock, stateFile, podUid } = parts.env;
+  const { gossip } = parts.inspection;
+  const { name, label, memory } = settings.current;
   const { windowMs } = memory;
   const rememberedMembers: RememberedMembers = createRememberedMembers({
     clock,
     windowMs,
     before,
     answered: () => admission.answered(),
-    isResting: fence.rest.isResting,
+    isResting: parts.rest.isResting,
     currentFacts() {
       const shared = new Set(gossip?.addressRules(context.now()).shared);
       return {
         evidence: evidence.evidence(),
         isShared: (address) => shared.has(address) || recall(address)?.ambiguous === true,
         holderOf: (address) => admission.allowances.holderOf(address, clock.now()),
-        ownMs: (address) => (recall(address)?.proven === true ? fence.proofs.ownLabelMs(address) : 0),
+        ownMs: (address) => (recall(address)?.proven === true ? parts.proofs.ownLabelMs(address) : 0),
       };
     },
-    transport: () => mostUsedTransport(fence.counterBuffers()),
-    app: () => fence.appLabel.learned,
+    transport: () => mostUsedTransport(parts.counterBuffers()),
+    app: () => parts.labels.learned,
     appPort: () => unusedPort.state(),
     joins: gossip?.indirectJoins,
     save: (known) => void stateFile?.saveRing(name, label, { ...known, podUid }),
@@ -289,13 +304,13 @@ function composeKnownMembers(
     allowances: admission.allowances,
     checks,
     isAllowlisted: (address) => stage() === 'observe' || context.admission().admits(address),
-    byListing: () => fence.config.sources.length > 0,
+    byListing: () => settings.current.sources.length > 0,
     answeredMs: () => admission.answeredMs(),
   });
   const appMembers = createAppMembers({
     clock,
     windowMs,
-    readTable: (address) => fence.app.tableForFrame(address, before.transport),
+    readTable: (address) => parts.app.tableForFrame(address, before.transport),
   });
   const at = (address: string): readonly ProbeTarget[] => {
     const members = gossip?.at(address, context.now()) ?? [];

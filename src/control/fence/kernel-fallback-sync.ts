@@ -5,14 +5,15 @@ import type { RingMemory } from '../adoption/state-file.ts';
 import type { FenceEvidence } from './evidence.ts';
 import { TABLE_EVERY_MS } from './kernel-path.ts';
 import type { FenceParts } from './parts.ts';
+import { applyRules } from './rules.ts';
 
 /** Returns a function to call every few seconds. `before` is the content of the state file at startup. */
 export function createKernelFallbackSync(
-  fence: Pick<FenceParts, 'app' | 'config' | 'path' | 'context' | 'setRules'>,
+  parts: Pick<FenceParts, 'settings' | 'rules' | 'context' | 'path' | 'app'>,
   evidence: Pick<FenceEvidence, 'knownAddresses'>,
   before: Pick<RingMemory, 'addresses'>,
 ): () => void {
-  const { mode } = fence.config;
+  const { mode } = parts.settings.current;
   let published: KnownAddresses | undefined;
   /**
    * The addresses that the members had when gossip last passed through the fence. On a host, another program may have
@@ -26,18 +27,18 @@ export function createKernelFallbackSync(
   return () => {
     if (mode.kind !== 'transparent' || mode.whenDown === 'closed') return;
     const known = evidence.knownAddresses();
-    const isBlocked = fence.path.isBlocked?.() === true;
+    const isBlocked = parts.path.isBlocked?.() === true;
     hasHadMembers ||= known.members.length > 0;
     // While a fault keeps gossip from passing through the fence, the fence hears from no members and would eventually
     // forget them. So keep the last list of members. Until the fault ends, the fence can learn of new members only from
     // the app's member table.
     if (hasHadMembers && !isBlocked) seen = known.members;
-    if (isBlocked && fence.context.now() >= tableDueMs) {
-      tableDueMs = fence.context.now() + TABLE_EVERY_MS;
-      void fence.app.refreshView();
+    if (isBlocked && parts.context.now() >= tableDueMs) {
+      tableDueMs = parts.context.now() + TABLE_EVERY_MS;
+      void parts.app.refreshView();
     }
     const addresses = { ...known, members: [...new Set([...seen, ...known.members])] };
-    if (!isDeepStrictEqual(addresses, published)) void fence.setRules({ addresses });
+    if (!isDeepStrictEqual(addresses, published)) void applyRules(parts, { addresses });
     published = addresses;
   };
 }

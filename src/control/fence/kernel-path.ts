@@ -10,6 +10,7 @@ import { mostUsedTransport } from '../probe/ping.ts';
 import type { FenceEvidence } from './evidence.ts';
 import { isAdvancing } from './pace.ts';
 import type { FenceParts } from './parts.ts';
+import { applyRules } from './rules.ts';
 import type { KernelPathState } from './state.ts';
 
 /**
@@ -19,14 +20,19 @@ import type { KernelPathState } from './state.ts';
  */
 export const TABLE_EVERY_MS = 20_000;
 
-export interface KernelPathParts {
+type Parts = Pick<
+  FenceParts,
+  'ring' | 'tls' | 'settings' | 'rules' | 'inspection' | 'context' | 'path' | 'counterBuffers' | 'app'
+>;
+
+interface AdoptionParts {
   readonly evidence: Pick<FenceEvidence, 'situation'>;
   readonly machine: Pick<StageMachine, 'stage' | 'auto' | 'isManuallyLowered'>;
 }
 
 export class KernelPath {
-  readonly #fence: FenceParts;
-  readonly #parts: KernelPathParts;
+  readonly #parts: Parts;
+  readonly #adoption: AdoptionParts;
   #why: string | undefined = 'the fence has just started';
   #rejectedMs = 0;
   #stripped = 0;
@@ -38,15 +44,16 @@ export class KernelPath {
    */
   #hasMissedGossip = false;
 
-  constructor(fence: FenceParts, parts: KernelPathParts) {
-    this.#fence = fence;
+  constructor(parts: Parts, adoption: AdoptionParts) {
     this.#parts = parts;
+    this.#adoption = adoption;
   }
 
   /** Returns whether the kernel path is open, and if not, why. Undefined unless `transparent.kernelPath` is set. */
   state(): KernelPathState | undefined {
-    const { config, rules } = this.#fence;
-    if (config.mode.kind !== 'transparent' || !config.mode.kernelPath) return undefined;
+    const { settings, rules } = this.#parts;
+    const { mode } = settings.current;
+    if (mode.kind !== 'transparent' || !mode.kernelPath) return undefined;
     return {
       whyClosed: rules.current.isKernelPathOpen ? undefined : (this.#why ?? "the fence's rules have just changed"),
     };
@@ -62,17 +69,19 @@ export class KernelPath {
    * the app's member table again, or when quarantine has removed something from gossip.
    */
   reconcile(isResting = false): void {
-    const { config, rules } = this.#fence;
-    if (config.mode.kind !== 'transparent' || !config.mode.kernelPath) return;
-    const stripped = readStripped(this.#fence.counterBuffers());
-    if (isResting && stripped === this.#stripped && this.#fence.context.now() < this.#tableDueMs) return;
-    const situation = this.#parts.evidence.situation();
+    const { settings, rules } = this.#parts;
+    const { mode } = settings.current;
+    if (mode.kind !== 'transparent' || !mode.kernelPath) return;
+    const stripped = readStripped(this.#parts.counterBuffers());
+    if (isResting && stripped === this.#stripped && this.#parts.context.now() < this.#tableDueMs) return;
+    const situation = this.#adoption.evidence.situation();
     const { nowMs, tableMs, windowMs } = situation;
     if (stripped > this.#stripped) this.noteRejection(nowMs);
     this.#stripped = stripped;
-    this.#why = whyKernelPathIsClosed(situation, { ...config.mode, ...this.#facts(nowMs) });
+    this.#why = whyKernelPathIsClosed(situation, { ...mode, ...this.#facts(nowMs) });
     const isOpen = this.#why === undefined;
-    if (isOpen !== (rules.current.isKernelPathOpen ?? false)) void this.#fence.setRules({ isKernelPathOpen: isOpen });
+    if (isOpen !== (rules.current.isKernelPathOpen ?? false))
+      void applyRules(this.#parts, { isKernelPathOpen: isOpen });
     this.#tableDueMs = isOpen ? tableMs + Math.min(TABLE_EVERY_MS, windowMs / 2) : 0;
     // While the kernel path was open, the fence saw only a sample of gossip and may have missed a member's join. That
     // member would appear to be split off from the ring. So read the app's member table once more after the path
@@ -83,18 +92,18 @@ export class KernelPath {
   }
 
   async #readTable(): Promise<void> {
-    if ((await this.#fence.app.refreshView()) && this.#why !== undefined) this.#hasMissedGossip = false;
+    if ((await this.#parts.app.refreshView()) && this.#why !== undefined) this.#hasMissedGossip = false;
   }
 
   #facts(nowMs: number) {
-    const { config, inspection, path, tls } = this.#fence;
+    const { settings, inspection, path, tls } = this.#parts;
     const { gossip } = inspection;
     const findings = gossip && [gossip.alarms(nowMs), gossip.warnings(nowMs), gossip.quarantineRules(nowMs).instances];
     return {
-      isDskit: tls.streams.tls === undefined && mostUsedTransport(this.#fence.counterBuffers()) === 'dskit',
+      isDskit: tls.streams.tls === undefined && mostUsedTransport(this.#parts.counterBuffers()) === 'dskit',
       isAppUp: path.appUp() === true,
-      hasSecondLabel: config.secondLabel !== undefined,
-      isAdvancing: isAdvancing(this.#fence, this.#parts.machine),
+      hasSecondLabel: settings.current.secondLabel !== undefined,
+      isAdvancing: isAdvancing(this.#parts, this.#adoption.machine),
       hasMergeFindings: findings?.some((found = []) => found.length > 0) ?? false,
       rejectedMs: this.#rejectedMs,
     };

@@ -38,9 +38,10 @@ export const WAITING_MS = { period: 20 * 60_000, asking: 2 * 60_000 } as const;
  * target is higher. A fence without a target should move if it is in `auto` mode.
  */
 export function isAdvancing(
-  { config, ring }: Pick<FenceParts, 'config' | 'ring'>,
+  { settings, ring }: Pick<FenceParts, 'settings' | 'ring'>,
   machine: Pick<StageMachine, 'stage' | 'auto' | 'isManuallyLowered'>,
 ): boolean {
+  const config = settings.current;
   const stage = machine.stage();
   const goal = ring.leader.targetStage() ?? config.goal;
   const next = stageAbove(stage);

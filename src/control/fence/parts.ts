@@ -4,15 +4,13 @@ import type { Clock } from '../../base/process/clock.ts';
 import type { DirectoryPod, PodDirectory } from '../../core/gossip/merge/pod-directory.ts';
 import type { Contact } from '../../core/gossip/open-joins.ts';
 import type { RingPorts } from '../../core/gossip/other-ports.ts';
-import type { AppModes, LearnedLabel } from '../../core/policy/learned-label.ts';
 import type { Stage } from '../../core/policy/stage.ts';
 import type { PushPullNode } from '../../core/protocol/messages.ts';
-import type { FenceConfig } from '../../inputs/config/resolve.ts';
 import type { FenceTls } from '../../inputs/config/secrets/certificates.ts';
 import type { LastGoodFiles } from '../../inputs/config/secrets/watched-files.ts';
 import type { Discovery } from '../../inputs/discovery/discovery.ts';
 import type { PodRecords } from '../../inputs/discovery/pod-records.ts';
-import type { Absence, DataPath, Fault, FenceContext, FenceRules, Rejection } from '../../proxy/contract.ts';
+import type { Absence, DataPath, Fault, FenceContext, Rejection } from '../../proxy/contract.ts';
 import type { InspectionScheduler } from '../../proxy/inspection/scheduler.ts';
 import type { LabelProofs } from '../../proxy/label-proofs.ts';
 import type { Network } from '../../proxy/network.ts';
@@ -27,8 +25,10 @@ import type { RecentRejections } from '../telemetry/recent-rejections.ts';
 import type { Engines } from './engines.ts';
 import type { FenceInspection } from './inspection.ts';
 import type { RingLeader } from './leader.ts';
-import type { RulesChange } from './rules.ts';
+import type { LearnedModes } from './learned-modes.ts';
+import type { FenceRuleSet } from './rules.ts';
 import type { ScanThrottle } from './scan-throttle.ts';
+import type { FenceSettings } from './settings.ts';
 
 /** The state that the fences of one ring share. */
 export interface FenceRing {
@@ -125,20 +125,8 @@ export interface App {
   tableForFrame(peerAddress: string, transportBefore?: Contact['transport']): Promise<PushPullAnswer | undefined>;
 }
 
-/** The label that a fence has learned from its app (app-modes.ts). */
-export interface LearnedModes {
-  /** Undefined until the app has revealed its label. Always undefined if the fence does not learn labels. */
-  readonly learned: LearnedLabel | undefined;
-  /**
-   * Returns the label modes for a configuration. They say which frames carry the cluster label. Calls return the same
-   * object instance until the modes change.
-   */
-  of(config: FenceConfig): AppModes;
-  /**
-   * The stage affects whether the fence expects the ring's gossip to carry the cluster label (the learned value of
-   * `wire`). This updates that value for a new stage. Call it before you apply that stage to the rules.
-   */
-  enter(stage: Stage): void;
+/** Probes the app for its cluster label (app-modes.ts). */
+export interface LabelVerifier {
   /**
    * Checks whether the app really uses a cluster label that was seen on an outbound frame. Resolves once the fence has
    * applied the result. Never rejects.
@@ -147,41 +135,26 @@ export interface LearnedModes {
 }
 
 /**
- * The state and services that a fence shares with its components. The fence creates `path` after the components, so a
- * component must not use `path` while it is being constructed.
+ * The collaborators of a fence's components, in the order in which `Fence` creates them. Each component picks those
+ * that it uses. None is ever replaced, so a component may keep them.
  */
 export interface FenceParts {
   readonly ring: FenceRing;
   readonly env: FenceEnv;
-  /** The configuration that the fence currently uses. */
-  readonly config: FenceConfig;
-  /**
-   * The new configuration while `reconfigure` runs, and the same as `config` at other times. The fence checks a stage
-   * change against this configuration, which determines the highest supported stage and which frames carry the cluster
-   * label.
-   */
-  readonly incoming: FenceConfig;
+  readonly tls: FenceTls;
+  readonly settings: Readonly<Pick<FenceSettings, 'current' | 'incoming'>>;
+  /** Logs an action of the fence itself. `message` is one escaped line. */
+  readonly log: (level: 'info' | 'warn', message: string, fields?: object) => void;
   readonly firstStage: FirstStage;
-  /**
-   * Which frames carry the cluster label. This combines the configuration with what the fence has learned from the app.
-   */
-  readonly labelModes: AppModes;
-  readonly appLabel: LearnedModes;
-  readonly app: App;
-  readonly rules: { readonly current: FenceRules };
-  readonly context: FenceContext;
+  readonly labels: LearnedModes;
+  readonly rules: FenceRuleSet;
   readonly rejections: Pick<RecentRejections, 'rejections' | 'foreignPeers'>;
   readonly proofs: LabelProofs;
   readonly inspection: FenceInspection;
-  readonly tls: FenceTls;
-  readonly rest: Pick<ScanThrottle, 'isResting' | 'noteChange'>;
+  readonly context: FenceContext;
   readonly path: DataPath;
-  counterBuffers(): readonly ArrayBufferLike[];
-  /**
-   * Changes the rules, starting with the next frame. Resolves once the engine thread uses them too. The caller must
-   * check that the change is safe.
-   */
-  setRules(change: RulesChange): Promise<void>;
-  /** Logs an action of the fence itself. `message` is one escaped line. */
-  log(level: 'info' | 'warn', message: string, fields?: object): void;
+  readonly counterBuffers: () => readonly ArrayBufferLike[];
+  readonly appLabel: LabelVerifier;
+  readonly app: App;
+  readonly rest: Pick<ScanThrottle, 'isResting' | 'noteChange'>;
 }

@@ -39,33 +39,36 @@ interface ProbesOptions extends Pick<FenceEvidence, 'targets' | 'pingTargets' | 
 
 /** Creates the probes without starting them. */
 export function createProbes(
-  fence: FenceParts,
+  parts: Pick<
+    FenceParts,
+    'ring' | 'env' | 'tls' | 'settings' | 'labels' | 'inspection' | 'context' | 'counterBuffers' | 'rest'
+  >,
   { pace, stage, stageSinceMs, targets, pingTargets, firstBlocker, transportBefore }: ProbesOptions,
 ): Probes {
-  const { context, ring } = fence;
+  const { context, ring, settings } = parts;
   const { intervalMs, quota, responseTtlMs, canPostponeRound } = pace;
-  const onNews = (): void => fence.rest.noteChange();
-  const { clock, network, adminPort, isPod } = fence.env;
-  const { mode, encryption } = fence.config;
+  const onNews = (): void => parts.rest.noteChange();
+  const { clock, network, adminPort, isPod } = parts.env;
+  const { mode, encryption } = settings.current;
   const pinger = createPinger({
     config: {
       mode,
       encryption,
       get labelModes() {
-        return fence.labelModes;
+        return parts.labels.current;
       },
     },
     context,
-    streams: fence.tls.streams,
+    streams: parts.tls.streams,
     clock,
     network,
-    counterBuffers: () => fence.counterBuffers(),
+    counterBuffers: parts.counterBuffers,
     transportBefore,
   });
   const queryAdmin = createAdminClient({ network, port: adminPort, clock });
   // A fence with a different transport, keys or certificates may get a different response from the same member, so
   // those are part of the cache key.
-  const settingsKey = JSON.stringify([fence.config.streams.transport, encryption, fence.config.tls]);
+  const settingsKey = JSON.stringify([settings.current.streams.transport, encryption, settings.current.tls]);
   const share = ring.answers.recent(settingsKey, () => SHARED_MAX_AGE_FRACTION * intervalMs());
   const prober = createProber({
     clock,
@@ -75,7 +78,7 @@ export function createProbes(
     onChange: onNews,
     targets: pingTargets,
     isGone({ name }) {
-      const state = name === undefined ? undefined : fence.inspection.gossip?.stateOf(name);
+      const state = name === undefined ? undefined : parts.inspection.gossip?.stateOf(name);
       return state === 'dead' || state === 'left';
     },
     pinger,
@@ -101,10 +104,10 @@ export function createProbes(
     // app's frames until they respond. If a NetworkPolicy blocks the admin port, that lasts until the timeout, and the
     // other members start to suspect an app that was already running. So use the short timeout for such an app right
     // after Ringfence is installed, when no other fence can respond anyway.
-    isHurried: () => fence.env.foundRunning === true && ring.leader.isNew(),
+    isHurried: () => parts.env.foundRunning === true && ring.leader.isNew(),
     share,
     shareFresh: ring.answers.recent(settingsKey, () => Math.min(RECHECK.freshMs, clock.now() - stageSinceMs())),
-    ring: () => fence.config,
+    ring: () => settings.current,
     targets: () => (adminPort === 0 ? [] : targets()),
     admits: (address) => adminPort !== 0 && (context.admission().admits(address) || isPod?.(address) === true),
   });

@@ -3,7 +3,7 @@
  * fence. If an app sends no gossip, it may be the only member of its ring. But its silence counts as evidence only
  * while the app is ready.
  */
-import type { FenceParts } from './parts.ts';
+import type { DataPath } from '../../proxy/contract.ts';
 
 /**
  * How long the result of a readiness check stays valid. A longer gap between two checks means that this process was
@@ -26,9 +26,9 @@ export interface ReadyWatch {
   poll(matters: boolean): Promise<void>;
 }
 
-export function createReadyWatch(fence: Pick<FenceParts, 'path'>, now: () => number): ReadyWatch {
+export function createReadyWatch(path: Pick<DataPath, 'notReady' | 'absences'>, now: () => number): ReadyWatch {
   const isReady = async () => {
-    const why = await fence.path.notReady();
+    const why = await path.notReady();
     return why.path.length + why.app.length === 0;
   };
   let readyMs = 0;
@@ -39,7 +39,7 @@ export function createReadyWatch(fence: Pick<FenceParts, 'path'>, now: () => num
       const sinceMs = stillReadyMs();
       // If the kernel fallback forwarded gossip while the fence was down, the app may have peers that the fence did not
       // see. So treat the app as ready only since that outage ended.
-      const downtime = fence.path.absences?.();
+      const downtime = path.absences?.();
       return sinceMs !== 0 && downtime !== undefined && downtime.passed > 0
         ? Math.max(sinceMs, downtime.endMs)
         : sinceMs;

@@ -19,7 +19,7 @@ import { fencesOfRing } from '../probe/fleet.ts';
 import { type PushPullAnswer, pushPull } from '../probe/push-pull.ts';
 import { createSingleFlight } from '../probe/shared-answers.ts';
 import type { FenceAdoption } from './adoption.ts';
-import { wireConnection } from './app-connection.ts';
+import { type ConnectionParts, wireConnection } from './app-connection.ts';
 import { membersBehindNat } from './member-addresses.ts';
 import type { FenceParts } from './parts.ts';
 import { interceptedPorts } from './unfenced-ports.ts';
@@ -30,6 +30,8 @@ export interface Repairs extends JoinRetries {
    */
   rejoin(): Promise<readonly Rejoined[] | string>;
 }
+
+type Parts = ConnectionParts & Pick<FenceParts, 'ring' | 'log' | 'proofs' | 'inspection' | 'app'>;
 
 type Send = (contact: Pick<Contact, 'address' | 'transport'>, rows: readonly PushPullNode[]) => Promise<PushPullAnswer>;
 
@@ -47,19 +49,19 @@ const NO_REPAIRS: Repairs = {
  * Creates the repairs for one fence. They do nothing while inspection is off. They also do nothing in listen mode,
  * where the app never runs without its fence.
  */
-export function composeRepairs(fence: FenceParts, adoption: FenceAdoption, watch: () => CutOffWatch): Repairs {
-  const { context } = fence;
-  const { clock } = fence.env;
-  const { gossip } = fence.inspection;
-  if (gossip === undefined || fence.config.mode.kind !== 'transparent') return NO_REPAIRS;
+export function composeRepairs(parts: Parts, adoption: FenceAdoption, watch: () => CutOffWatch): Repairs {
+  const { context, settings } = parts;
+  const { clock } = parts.env;
+  const { gossip } = parts.inspection;
+  if (gossip === undefined || settings.current.mode.kind !== 'transparent') return NO_REPAIRS;
   const { admission, identity, machine, own, portAt } = adoption;
   const { port } = own;
   const { openJoins } = gossip;
-  for (const { address, atMs, transport } of fence.env.starts?.get(fence.config.cluster)?.openJoins ?? [])
+  for (const { address, atMs, transport } of parts.env.starts?.get(settings.current.cluster)?.openJoins ?? [])
     openJoins.renew(address, atMs, transport);
-  const toApp: Send = (contact, rows) => fence.app.pushRows(contact, rows, rows.length === 0);
+  const toApp: Send = (contact, rows) => parts.app.pushRows(contact, rows, rows.length === 0);
   const toPeer: Send = ({ address, transport }, rows) => {
-    const how = wireConnection(fence, adoption, transport);
+    const how = wireConnection(parts, adoption, transport);
     return pushPull({ ...how, readsInstances: rows.length === 0 }, { address, port: portAt(address) }, rows);
   };
   const cutOffs = () => watch().all();
@@ -83,7 +85,7 @@ export function composeRepairs(fence: FenceParts, adoption: FenceAdoption, watch
     ],
     probeOwnership: identity.probeOwnership,
     cutOffAt: (address) => lostJoins().find((one) => one.address === address)?.name,
-    facts: () => factsWith((address) => context.admission().admits(address) || fence.proofs.ownLabelMs(address) > 0),
+    facts: () => factsWith((address) => context.admission().admits(address) || parts.proofs.ownLabelMs(address) > 0),
     quarantine: () => gossip.quarantineSet(context.now()),
     isLocal: own.has,
     clock,
@@ -98,7 +100,7 @@ export function composeRepairs(fence: FenceParts, adoption: FenceAdoption, watch
         // failed in that case, but the member will not rejoin by itself either. So record a failed join for that member
         // too, once the proof that it belongs to this ring has lasted long enough.
         for (const { address, hasLastingProof } of cutOffs())
-          openJoins.renew(address, nowMs, hasLastingProof ? fence.app.transport() : undefined);
+          openJoins.renew(address, nowMs, hasLastingProof ? parts.app.transport() : undefined);
         return openJoins.all(nowMs);
       },
       renew: (address, atMs) => openJoins.renew(address, atMs),
@@ -107,7 +109,7 @@ export function composeRepairs(fence: FenceParts, adoption: FenceAdoption, watch
     toApp,
     onJoined(name, address) {
       const who = `${escapeText(name)} ${address}`;
-      fence.log(
+      parts.log(
         'info',
         `retried a join with ${who} on the app's behalf, using a push/pull. The first attempt failed while either the app or that peer had no fence yet`,
         {
@@ -132,7 +134,7 @@ export function composeRepairs(fence: FenceParts, adoption: FenceAdoption, watch
     onRemoved(members) {
       const names = members.slice(0, NAMES_LOGGED).map(({ name }) => escapeText(name));
       const more = members.length > names.length ? ` and ${members.length - names.length} more` : '';
-      fence.log(
+      parts.log(
         'warn',
         `the app listed members of another ring, so the fence marked them as left: ${names.join(', ')}${more}`,
         {},
@@ -141,11 +143,11 @@ export function composeRepairs(fence: FenceParts, adoption: FenceAdoption, watch
   });
   let isStopped = false;
   const rejoinNow: Repairs['rejoin'] = async () => {
-    const ring = rejoinFactsOf(fence, adoption);
+    const ring = rejoinFactsOf(parts, adoption);
     if (typeof ring === 'string') return ring;
     const [first] = ring.addresses;
     if (first === undefined) return [];
-    const transport = fence.app.transport();
+    const transport = parts.app.transport();
     if (transport === undefined)
       return 'the fence has not seen any gossip from its app yet; run the command on another member';
     const send = async (to: Send, address: string, rows: readonly PushPullNode[]): Promise<PushPullAnswer> =>
@@ -160,7 +162,7 @@ export function composeRepairs(fence: FenceParts, adoption: FenceAdoption, watch
       toPeer: (address, rows) => send(toPeer, address, rows),
       toApp: (rows) => send(toApp, gossip.appAddress() ?? first, rows),
     });
-    if (typeof members !== 'string') logRejoin(fence, members);
+    if (typeof members !== 'string') logRejoin(parts, members);
     return members;
   };
   const once = createSingleFlight<readonly Rejoined[] | string>();
@@ -183,17 +185,17 @@ export function composeRepairs(fence: FenceParts, adoption: FenceAdoption, watch
 
 /** Returns the facts about the ring that a rejoin needs, or the reason why a rejoin is not possible. */
 function rejoinFactsOf(
-  fence: FenceParts,
+  parts: Parts,
   { admission, evidence, identity, machine, own, probes }: FenceAdoption,
 ): Pick<RejoinOptions, 'addresses' | 'hasOwnershipProofSince' | 'stageConflict'> | string {
-  const { adminPort } = fence.env;
-  const { gossip } = fence.inspection;
+  const { env, settings } = parts;
+  const { gossip } = parts.inspection;
   const { stage } = machine;
-  if (fence.config.sources.length === 0)
+  if (settings.current.sources.length === 0)
     return 'the fence has no list of expected members: set admit.dns or admit.pods';
   if (!admission.answered())
     return 'the fence is still waiting for the list of expected members from DNS or the API server';
-  const behindNat = membersBehindNat(evidence.evidence(), gossip, fence.context.now());
+  const behindNat = membersBehindNat(evidence.evidence(), gossip, parts.context.now());
   const inRing = new Set(behindNat.flatMap(({ listedAddress, isConfirmed }) => (isConfirmed ? listedAddress : [])));
   return {
     addresses: admission
@@ -202,8 +204,8 @@ function rejoinFactsOf(
       .filter((address) => !own.has(address) && !evidence.isSpare(address) && !evidence.isIdle(address)),
     async stageConflict(address) {
       const answer =
-        fence.ring.leader.fencesAt(address) ?? (adminPort === 0 ? undefined : await probes.queryAdmin(address));
-      const ours = fencesOfRing(answer, fence.config).filter((one) => !one.starting);
+        parts.ring.leader.fencesAt(address) ?? (env.adminPort === 0 ? undefined : await probes.queryAdmin(address));
+      const ours = fencesOfRing(answer, settings.current).filter((one) => !one.starting);
       const far = ours.find((one) => Math.abs(STAGE_INDEX[one.stage] - STAGE_INDEX[stage()]) > 1);
       return (
         far &&
@@ -212,20 +214,20 @@ function rejoinFactsOf(
     },
     async hasOwnershipProofSince({ name, address, port }, sinceMs) {
       // The proofs below concern the address. Gossip alone does not show that a port there belongs to this ring.
-      const ports = interceptedPorts(fence);
+      const ports = interceptedPorts({ config: settings.current, env });
       if (!ports.includes(port) && admission.listedPortAt(address, ports) !== port) return false;
-      const roster = fence.ring.leader.fencesAt(address);
-      const isGuarded = fencesOfRing(roster, fence.config).some((one) => one.member === name);
-      const pingMs = fence.config.isLabelShared ? 0 : (gossip?.labelledPingMs(address) ?? 0);
-      const labelMs = Math.max(fence.proofs.ownLabelMs(address), pingMs);
+      const roster = parts.ring.leader.fencesAt(address);
+      const isGuarded = fencesOfRing(roster, settings.current).some((one) => one.member === name);
+      const pingMs = settings.current.isLabelShared ? 0 : (gossip?.labelledPingMs(address) ?? 0);
+      const labelMs = Math.max(parts.proofs.ownLabelMs(address), pingMs);
       return isGuarded || labelMs >= sinceMs || identity.probeOwnership(address);
     },
   };
 }
 
-function logRejoin(fence: FenceParts, members: readonly Rejoined[]): void {
+function logRejoin(parts: Parts, members: readonly Rejoined[]): void {
   for (const { name, address, outcome, why } of members.slice(0, NAMES_LOGGED)) {
     const who = name === undefined ? address : `${escapeText(name)} ${address}`;
-    fence.log('warn', `rejoin of ${who}: ${outcome}${why === undefined ? '' : `: ${why}`}`, { peer: address });
+    parts.log('warn', `rejoin of ${who}: ${outcome}${why === undefined ? '' : `: ${why}`}`, { peer: address });
   }
 }

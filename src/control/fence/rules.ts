@@ -10,7 +10,7 @@ import { createSnapshot, type PolicySettings, type Snapshot } from '../../core/p
 import type { AppModes } from '../../core/policy/learned-label.ts';
 import type { Stage } from '../../core/policy/stage.ts';
 import type { FenceConfig } from '../../inputs/config/resolve.ts';
-import type { FenceRules, KnownAddresses } from '../../proxy/contract.ts';
+import type { DataPath, FenceRules, KnownAddresses } from '../../proxy/contract.ts';
 
 /** A change to the rules of a running fence. Omitted fields keep their values. */
 export interface RulesChange {
@@ -84,4 +84,16 @@ export class FenceRuleSet {
     if (hasNewPolicy) this.#snapshot = createSnapshot(this.#current.policy);
     if (admission !== undefined) this.#admission = createAdmission(admission);
   }
+}
+
+/**
+ * Changes the rules of a running fence. Resolves once the engine thread uses them too. The caller must check that the
+ * change is safe.
+ */
+export function applyRules(
+  { rules, path }: { readonly rules: FenceRuleSet; readonly path: DataPath },
+  change: RulesChange,
+): Promise<void> {
+  rules.change(change);
+  return path.rulesChanged();
 }

@@ -18,8 +18,10 @@ import type { FenceAdoption } from './adoption.ts';
 import { withIdlePods } from './evidence.ts';
 import type { FenceParts } from './parts.ts';
 
+type Parts = Pick<FenceParts, 'env' | 'settings' | 'rejections' | 'inspection' | 'context' | 'path'>;
+
 export class SymptomWatch {
-  readonly #fence: FenceParts;
+  readonly #parts: Parts;
   readonly #adoption: FenceAdoption;
   readonly #absent = new AbsentMembers();
   readonly #exchanges = new FailedExchanges();
@@ -30,21 +32,21 @@ export class SymptomWatch {
   /** Since when the app has been alone although it may have a peer to join, as of the last scan. */
   #lacksPeerSinceMs: number | undefined;
 
-  constructor(fence: FenceParts, adoption: FenceAdoption) {
-    this.#fence = fence;
+  constructor(parts: Parts, adoption: FenceAdoption) {
+    this.#parts = parts;
     this.#adoption = adoption;
   }
 
   noteRejection(rejection: Rejection): void {
-    this.#blocked.record(rejection, this.#fence.context.admission().admits(rejection.peer.address));
+    this.#blocked.record(rejection, this.#parts.context.admission().admits(rejection.peer.address));
   }
 
   noteFailedDial({ peer }: FailedDial): void {
-    if (this.#isAlone) this.#joins.record(peer.address, 'unreachable', this.#fence.context.now());
+    if (this.#isAlone) this.#joins.record(peer.address, 'unreachable', this.#parts.context.now());
   }
 
   noteExchange(exchange: FinishedExchange): void {
-    const nowMs = this.#fence.context.now();
+    const nowMs = this.#parts.context.now();
     if (this.#isAlone) this.#joins.record(exchange.peer.address, exchange.result, nowMs);
     else this.#exchanges.record(exchange, nowMs);
   }
@@ -54,15 +56,15 @@ export class SymptomWatch {
     if (this.#exchanges.isEmpty()) return;
     const { identity, evidence } = this.#adoption;
     const others = new Set(evidence.evidence().flatMap((row) => (isAtForeignAddress(row) ? row.address : [])));
-    const isStaying = (address: string) => !this.#fence.env.podAt?.(address)?.isTerminating;
+    const isStaying = (address: string) => !this.#parts.env.podAt?.(address)?.isTerminating;
     const members = identity.otherMembers().filter(({ address }) => !others.has(address) && isStaying(address));
-    this.#exchanges.update(members, this.#fence.context.now());
+    this.#exchanges.update(members, this.#parts.context.now());
   }
 
   /** Call it whenever the fence scans its tables (scan-throttle.ts). */
   scan(): void {
     const situation = this.#adoption.evidence.situation();
-    const isAppUp = this.#fence.path.appUp() !== false;
+    const isAppUp = this.#parts.path.appUp() !== false;
     const missing = this.#missingMembers();
     this.#absent.update(isAppUp && knowsMembers(situation) ? missing : [], situation.nowMs);
     this.#isAlone = !situation.evidence.some(isAliveOrSuspect);
@@ -72,7 +74,7 @@ export class SymptomWatch {
   }
 
   read(): Symptoms {
-    const nowMs = this.#fence.context.now();
+    const nowMs = this.#parts.context.now();
     return {
       absent: this.#absent.all(),
       recurringAbsences: this.#absent.recurring(nowMs),
@@ -88,21 +90,21 @@ export class SymptomWatch {
   #missingMembers(): readonly Evidence[] {
     const { evidence } = this.#adoption;
     // Without a list of members, only gossip shows who is missing.
-    if (this.#fence.config.sources.length === 0)
+    if (this.#parts.settings.current.sources.length === 0)
       return evidence.evidence().filter((row) => row.state === 'dead' && !isAtForeignAddress(row));
     return missingAmong(evidence.evidence()).filter(
-      (row) => !evidence.isSpare(row.address) && isExpectedToGossip(row, this.#fence.env.podAt?.(row.address)),
+      (row) => !evidence.isSpare(row.address) && isExpectedToGossip(row, this.#parts.env.podAt?.(row.address)),
     );
   }
 
   #mayHavePeer(missing: readonly Evidence[]): boolean {
-    const hasMemberList = this.#fence.config.sources.length > 0 && this.#adoption.admission.answered();
+    const hasMemberList = this.#parts.settings.current.sources.length > 0 && this.#adoption.admission.answered();
     return !hasMemberList || missing.length > 0;
   }
 
   #failedJoins(nowMs: number): readonly FailedJoin[] {
     const joins = this.#joins.lasting(nowMs);
-    const { gossip } = this.#fence.inspection;
+    const { gossip } = this.#parts.inspection;
     if (joins.length === 0 || gossip === undefined) return [];
     const { evidence, own } = this.#adoption;
     if (whyUnreadable(evidence.situation()) !== undefined) return [];
@@ -121,12 +123,12 @@ export class SymptomWatch {
   }
 
   #wronglySuspected(nowMs: number): readonly AffectedPeer[] {
-    const suspicions = this.#fence.inspection.gossip?.appSuspicions.lasting(nowMs) ?? [];
+    const suspicions = this.#parts.inspection.gossip?.appSuspicions.lasting(nowMs) ?? [];
     return suspicions.map(({ name, address, atMs }) => ({ name, address, sinceMs: atMs }));
   }
 
   #retriedPings(nowMs: number): readonly AffectedPeer[] {
-    const retries = this.#fence.inspection.gossip?.pingRetries.lasting(nowMs) ?? [];
+    const retries = this.#parts.inspection.gossip?.pingRetries.lasting(nowMs) ?? [];
     if (retries.length === 0) return [];
     const members = this.#adoption.identity.otherMembers().filter(isAliveOrSuspect);
     const names = new Map(members.map(({ address, name }) => [address, name]));
@@ -136,7 +138,7 @@ export class SymptomWatch {
   }
 
   #blockedPeers(nowMs: number): readonly BlockedPeer[] {
-    const { context, config, env, rejections } = this.#fence;
+    const { context, settings, env, rejections } = this.#parts;
     const { admission, machine, evidence, own } = this.#adoption;
     // Another stage rejects other frames.
     const ongoing = this.#blocked.ongoing(nowMs).filter(({ lastMs }) => lastMs >= machine.sinceMs());
@@ -144,13 +146,14 @@ export class SymptomWatch {
     const situation = evidence.situation();
     // A pod that seems idle is a member if it keeps sending gossip.
     const rows = latestByAddress(withIdlePods(situation));
+    const ringId = ringIdOf(settings.current);
     const foreignSenders = rejections.foreignPeers(nowMs);
     const isListStale = staleSources(admission.sources(), situation.watchedSinceMs, nowMs).length > 0;
     return ongoing.flatMap((series) => {
       const { address } = series;
       const pod = env.podAt?.(address);
       if (own.has(address) || pod?.isTerminating) return [];
-      const seemsForeign = pod === undefined ? foreignSenders.has(address) : !pod.rings.includes(ringIdOf(config));
+      const seemsForeign = pod === undefined ? foreignSenders.has(address) : !pod.rings.includes(ringId);
       const isAllowed = context.admission().admits(address);
       const known = { row: rows.get(address), isAllowed, isListStale, seemsForeign, isAppAlone: this.#isAlone };
       return blockedPeerOf(series, known) ?? [];

@@ -5,7 +5,6 @@
  */
 import type { Clock } from '../../base/process/clock.ts';
 import { lowestOf, type Stage } from '../../core/policy/stage.ts';
-import type { FenceConfig } from '../../inputs/config/resolve.ts';
 import type { DataPath } from '../../proxy/contract.ts';
 import { isWithinOneStage } from '../adoption/readiness/idle.ts';
 import { answerLifeMs } from '../adoption/readiness/situation.ts';
@@ -29,8 +28,7 @@ const NOTICED_WITHIN_MS = 3_000;
  */
 const RING_WIDE_ORIGINS: readonly StageOrigin[] = ['api', 'ring', 'config'];
 
-export interface UnusedPortFence extends Pick<FenceParts, 'log'> {
-  readonly config: FenceConfig;
+interface Parts extends Pick<FenceParts, 'settings' | 'log'> {
   readonly env: { readonly clock: Pick<Clock, 'now'>; readonly podUid?: string };
   readonly path: Pick<DataPath, 'appUp' | 'isPortClosed' | 'isPortClosedNow'>;
   readonly inspection: { readonly gossip: { appLabel(): unknown } | undefined };
@@ -40,7 +38,7 @@ type Machine = Pick<OwnedStageMachine, 'stage' | 'starting' | 'origin' | 'sinceM
 type Peers = Pick<Fleet, 'gossipingStages' | 'isGossipPort'>;
 
 export class UnusedPort {
-  readonly #fence: UnusedPortFence;
+  readonly #parts: Parts;
   readonly #machine: Machine;
   readonly #fleet: Peers;
   readonly #notBeforeMs: number;
@@ -53,15 +51,15 @@ export class UnusedPort {
    * `before` is the ring data from the state file. Earlier Ringfence releases did not store `appPort`. So the port also
    * counts as used if the file holds a cluster label that was learned from the app.
    */
-  constructor(fence: UnusedPortFence, machine: Machine, fleet: Peers, before: RingMemory) {
-    this.#fence = fence;
+  constructor(parts: Parts, machine: Machine, fleet: Peers, before: RingMemory) {
+    this.#parts = parts;
     this.#machine = machine;
     this.#fleet = fleet;
-    const isSamePod = before.podUid === undefined || before.podUid === fence.env.podUid;
+    const isSamePod = before.podUid === undefined || before.podUid === parts.env.podUid;
     const { appPort, app } = isSamePod ? before : NO_RING;
-    this.#hasListened = appPort === 'used' || (app ?? fence.config.learned) !== undefined;
-    const graceMs = appPort === 'unused' ? 0 : Math.min(START_WITHIN_MS, fence.config.memory.windowMs);
-    this.#notBeforeMs = fence.env.clock.now() + graceMs;
+    this.#hasListened = appPort === 'used' || (app ?? parts.settings.current.learned) !== undefined;
+    const graceMs = appPort === 'unused' ? 0 : Math.min(START_WITHIN_MS, parts.settings.current.memory.windowMs);
+    this.#notBeforeMs = parts.env.clock.now() + graceMs;
   }
 
   /**
@@ -69,7 +67,7 @@ export class UnusedPort {
    * an idle pod.
    */
   state(): RingMemory['appPort'] {
-    const { path, inspection, env } = this.#fence;
+    const { path, inspection, env } = this.#parts;
     if (!this.#hasListened && (path.appUp() === true || inspection.gossip?.appLabel() !== undefined)) {
       this.#hasListened = true;
       this.#openedMs = env.clock.now();
@@ -80,7 +78,7 @@ export class UnusedPort {
 
   /** Whether the app still has time to open its gossip port for the first time, or opened it moments ago. */
   isAppStarting(): boolean {
-    const nowMs = this.#fence.env.clock.now();
+    const nowMs = this.#parts.env.clock.now();
     return nowMs < this.#notBeforeMs && (this.state() !== 'used' || nowMs - this.#openedMs < NOTICED_WITHIN_MS);
   }
 
@@ -93,7 +91,7 @@ export class UnusedPort {
    * delivered.
    */
   hasNoListener(): boolean {
-    return this.state() !== 'used' && (this.#fence.path.isPortClosedNow?.() ?? this.isUnused());
+    return this.state() !== 'used' && (this.#parts.path.isPortClosedNow?.() ?? this.isUnused());
   }
 
   /**
@@ -126,7 +124,8 @@ export class UnusedPort {
   }
 
   #stageToFollow(): Stage | undefined {
-    const { config, env } = this.#fence;
+    const { settings, env } = this.#parts;
+    const config = settings.current;
     const stages = this.ringStages();
     // A stage in the fence's own configuration takes precedence.
     if (stages.length === 0 || config.stage !== undefined) return undefined;
@@ -143,6 +142,6 @@ export class UnusedPort {
     const message = isUnused
       ? 'the app has not opened its gossip port, so it counts as idle'
       : 'the app is no longer idle: it has opened its gossip port';
-    this.#fence.log('info', message, { idle: isUnused });
+    this.#parts.log('info', message, { idle: isUnused });
   }
 }

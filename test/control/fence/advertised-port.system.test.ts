@@ -112,9 +112,9 @@ async function unreached(t: Test, setup: Setup) {
   const addresses = { listen: `127.0.0.1:${where.port}`, app: { address: `127.0.0.1:${where.appPort}` } };
   const fence = await createFence(t, configOf({ transparent: undefined, ...addresses, ...keySettings(where, setup) }));
   const state = { nowMs: fence.context.now(), isUp: true };
-  const { config, inspection } = fence;
+  const { config, settings, inspection } = fence;
   const parts = {
-    ...{ config, inspection, app: fence.app },
+    ...{ config, settings, inspection, app: fence.app },
     context: { ...fence.context, now: () => state.nowMs },
     path: { appUp: () => state.isUp },
   };

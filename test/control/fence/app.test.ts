@@ -18,9 +18,9 @@ function scene(pushPullNodes = 2, kind = 'transparent', foundRunning = true) {
   const app = { hasGossiped: false, asked: 0 };
   const counterBuffer = new ArrayBuffer(COUNTER_BYTES);
   const fence = {
-    config: { mode: { kind } },
+    settings: { current: { mode: { kind } } },
     env: { clock, foundRunning },
-    labelModes: configOf().labelModes,
+    labels: { current: configOf().labelModes },
     counterBuffers: () => [counterBuffer],
     context: { ...fenceState().fence.context, payload: { keyring: () => ({}) } },
     tls: { streams: { transport: 'native', limits: { pushPullNodes } } },
@@ -28,7 +28,7 @@ function scene(pushPullNodes = 2, kind = 'transparent', foundRunning = true) {
       gossip: Object.assign(gossip, { appLabel: () => (app.hasGossiped ? { labelState: 'none' } : undefined) }),
     },
   };
-  const fenceApp = new FenceApp(fence as never, () => ['10.0.0.1']);
+  const fenceApp = new FenceApp(fence as never, { expected: () => ['10.0.0.1'] });
   fenceApp.pushRows = async () => {
     app.asked++;
     return { outcome: 'table', rows: [row(1), row(2)] };

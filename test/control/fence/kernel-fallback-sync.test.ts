@@ -9,11 +9,11 @@ function start(mode: object, remembered: string[] = []) {
   const world = { nowMs: 1, isBlocked: false, members: [] as string[], reads: 0 };
   const told: string[] = [];
   const fence = {
-    config: { mode },
+    settings: { current: { mode } },
     app: { refreshView: async () => ++world.reads > 0 },
-    path: { isBlocked: () => world.isBlocked },
+    path: { isBlocked: () => world.isBlocked, rulesChanged() {} },
     context: { now: () => world.nowMs },
-    setRules: ({ addresses }: { addresses: { members: string[] } }) => told.push(addresses.members.join(' ')),
+    rules: { change: ({ addresses }: { addresses: { members: string[] } }) => told.push(addresses.members.join(' ')) },
   };
   const evidence = { knownAddresses: () => ({ members: world.members, foreign: [] }) };
   const before = { addresses: remembered.map((address) => ({ address })) };

@@ -6,7 +6,7 @@ import type { Situation } from '../../../src/control/adoption/readiness/situatio
 import { KernelPath, TABLE_EVERY_MS } from '../../../src/control/fence/kernel-path.ts';
 import { NO_LEADER } from '../../../src/control/fence/leader.ts';
 import type { FenceParts } from '../../../src/control/fence/parts.ts';
-import { FenceRuleSet, type RulesChange } from '../../../src/control/fence/rules.ts';
+import { FenceRuleSet } from '../../../src/control/fence/rules.ts';
 import { frameCells } from '../../../src/core/policy/counters.ts';
 import type { Stage } from '../../../src/core/policy/stage.ts';
 import { matches } from '../../matches.ts';
@@ -34,10 +34,10 @@ function setUp(kernelPath = true) {
     answers: true,
   };
   const fence = {
-    ...{ ...state, config, rules, tls: { streams: config.streams } },
+    ...{ ...state, settings: { current: config }, rules, tls: { streams: config.streams } },
     ring: { leader: { ...NO_LEADER, targetStage: () => world.goal } },
     app: { refreshView: async () => ++world.asked > 0 && world.answers },
-    setRules: async (change: RulesChange) => rules.change(change),
+    path: { ...state.path, async rulesChanged() {} },
   };
   const path = new KernelPath(fence as unknown as FenceParts, {
     evidence: { situation: () => situation([row({ listed: true })], world.change) },

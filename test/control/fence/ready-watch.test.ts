@@ -4,7 +4,7 @@ import { CHECK_VALID_MS, createReadyWatch } from '../../../src/control/fence/rea
 async function watch() {
   const world = { nowMs: 1_000_000, app: [] as string[], away: { count: 0, endMs: 0, ms: 0, passed: 0, dropped: 0 } };
   const path = { notReady: async () => ({ path: [], app: world.app }), absences: () => world.away };
-  const ready = createReadyWatch({ path } as never, () => world.nowMs);
+  const ready = createReadyWatch(path, () => world.nowMs);
   const lookAfter = async (ms: number) => {
     world.nowMs += ms;
     await ready.poll(true);

@@ -18,10 +18,10 @@ const CHECK = { onlyCheck: true };
 async function fenceOf(t: Test, settings: object, readiness: Readiness = 'safe') {
   const fence = await createFence(t, configOf({ limits: { strangerWait: '0s' }, ...settings }));
   const changes: RulesChange[] = [];
-  const setRules = fence.setRules.bind(fence);
-  fence.setRules = (change) => {
+  const apply = fence.rules.change.bind(fence.rules);
+  fence.rules.change = (change) => {
     changes.push(change);
-    return setRules(change);
+    apply(change);
   };
   fence.adoption.evidence.step = (to) => stepTo(to, readiness);
   return { fence, machine: fence.adoption.machine, changes };
@@ -44,7 +44,7 @@ t.test('refused, nothing of it is in force but who is admitted', async (t) => {
   matches(t, await fence.reconfigure(next, CHECK), /^label is not known to be safe/);
   matches(t, await fence.reconfigure(next), /^label is not known to be safe/);
   matches(t, [fence.config.shield, fence.config.cidrs.length, machine.stage()], [true, 1, 'accept']);
-  t.equal(fence.incoming, fence.config);
+  t.equal(fence.settings.incoming, fence.config);
   t.strictSame(changes, [{ admission: fence.adoption.admission.rules() }], 'once');
   t.strictSame(['10.0.0.1', '11.0.0.1'].map(fence.context.admission().admits), [true, false]);
 });

@@ -55,7 +55,7 @@ const NEWS: Record<string, Event> = {
   'a foreign label': ({ gossip, from }) => gossip.frame({ ...from(), ...STRANGER }, undefined),
   'a rejection': ({ fence, from }) =>
     fence.context.onRejection({ ...from(), ...STRANGER, reason: 'label_foreign', bytes: 9 }),
-  'new rules': ({ fence }) => fence.setRules({ stage: 'accept' }),
+  'new rules': ({ fence }) => fence.rules.change({ stage: 'accept' }),
   'a request for a step': ({ fence }) => fence.adoption.probes.refresh(),
 };
 for (const [name, happen] of Object.entries(NEWS)) {

@@ -2,6 +2,7 @@ import t from 'tap';
 import type { Evidence } from '../../../src/control/adoption/readiness/evidence.ts';
 import type { FenceAdoption } from '../../../src/control/fence/adoption.ts';
 import type { FenceParts } from '../../../src/control/fence/parts.ts';
+import { FenceSettings } from '../../../src/control/fence/settings.ts';
 import { SymptomWatch } from '../../../src/control/fence/symptoms.ts';
 import { STALE_AFTER_MS } from '../../../src/control/health/stale-sources.ts';
 import type { SourceStatus } from '../../../src/inputs/discovery/resolver.ts';
@@ -25,7 +26,8 @@ function watchFence() {
       evidence: { situation: current, evidence: () => current().evidence },
     },
   });
-  const symptoms = new SymptomWatch(fence as unknown as FenceParts, fence.adoption as unknown as FenceAdoption);
+  const parts = { ...fence, settings: new FenceSettings(fence.config) };
+  const symptoms = new SymptomWatch(parts as unknown as FenceParts, fence.adoption as unknown as FenceAdoption);
   /** Scans every 5 s, and calls `act` before each scan. */
   const pass = (seconds: number, act = () => {}) => {
     for (const endMs = nowMs + seconds * SECOND_MS; nowMs < endMs; nowMs += 5 * SECOND_MS) {

@@ -1,6 +1,7 @@
 import t from 'tap';
 import type { StageMachineOptions } from '../../../src/control/adoption/stages.ts';
 import { NO_RING, type RingMemory } from '../../../src/control/adoption/state-file.ts';
+import { FenceSettings } from '../../../src/control/fence/settings.ts';
 import { START_WITHIN_MS, UnusedPort } from '../../../src/control/fence/unused-port.ts';
 import type { Stage } from '../../../src/core/policy/stage.ts';
 import type { FenceConfig } from '../../../src/inputs/config/resolve.ts';
@@ -20,7 +21,7 @@ function stand({ config, before, machine: options }: Setup = {}) {
   const world = { isUp: false, isClosed: true, appLabel: undefined as unknown, ring: [] as Stage[] };
   const port: UnusedPort = new UnusedPort(
     {
-      config: { ...configOf({}), stage: undefined, ...config },
+      settings: new FenceSettings({ ...configOf({}), stage: undefined, ...config }),
       env: { clock, podUid: 'uid-2' },
       path: { appUp: () => world.isUp, isPortClosed: () => world.isClosed },
       inspection: { gossip: { appLabel: () => world.appLabel } },

@@ -84,7 +84,7 @@ t.test('a reload applies the allowlist even if its stage is refused, and a safe 
   matches(t, await pod.finish(fence.reconfigure(unsafe)), /label/);
   t.strictSame([stageOf(fence), fence.config.shield], ['accept', true], 'b-2 would be cut off');
   t.equal(fence.context.admission().admits('10.7.0.1'), true);
-  t.equal(fence.incoming, fence.config);
+  t.equal(fence.settings.incoming, fence.config);
   t.equal(await pod.finish(fence.reconfigure(pod.config({ stage: 'accept', admit, shield: false }))), undefined);
   t.equal(fence.rules.current.policy.shield, false);
 });
@@ -99,7 +99,7 @@ t.test("the app's own label is learned from its inspected frames, and only if th
     const packet = encodeMessage(ping('b-2', 'app'));
     fence.context.payload.packet(source, packet, 0, packet.length);
     await pod.pass(5_000);
-    return fence.appLabel.learned && Buffer.from(fence.appLabel.learned.label).toString();
+    return fence.labels.learned && Buffer.from(fence.labels.learned.label).toString();
   };
   pod.app.labels = ['mine'];
   t.equal(await send('of-another-process'), undefined);
@@ -115,7 +115,7 @@ t.test("an app that ignores a join is asked for the labels that its peer's gatew
   const fence = await pod.startFence();
   fence.appLabel.noteUnansweredJoin({ address: PEER, transport: 'native', atMs: pod.clock.now() });
   await pod.pass(2_000);
-  matches(t, fence.appLabel.learned, { label: Buffer.from('mine') });
+  matches(t, fence.labels.learned, { label: Buffer.from('mine') });
 });
 
 t.test('after a restart without DNS, a stored member is allowed if it still responds to its name', async (t) => {
