@@ -87,7 +87,11 @@ interface Running {
 }
 
 /** Adds each fence to its ring before starting the fence. */
-async function open(start: Omit<ConfigWatchOptions, 'apply'>, rings: Rings<Fence>, engines: Engines): Promise<Running> {
+async function open(
+  start: Omit<ConfigWatchOptions, 'apply' | 'clock'>,
+  rings: Rings<Fence>,
+  engines: Engines,
+): Promise<Running> {
   const { config, log } = start;
   const stateFile = await openConfiguredStateFile(config, log, SYSTEM_CLOCK);
   const env = {
@@ -105,7 +109,11 @@ async function open(start: Omit<ConfigWatchOptions, 'apply'>, rings: Rings<Fence
     for (const fence of fences) {
       rings.add(await Fence.create(fence, rings.of(fence), { ...env, foundRunning: await isRunningOnHost(fence) }));
     }
-    const watch = await watchConfig({ ...start, apply: (next) => reconfigureFences(next, rings.fences) });
+    const watch = await watchConfig({
+      ...start,
+      clock: SYSTEM_CLOCK,
+      apply: (next) => reconfigureFences(next, rings.fences),
+    });
     const files = { config: watch.last, stateFile: stateFile?.problem };
     const running = await startFences(rings, config.admin, log, files, SYSTEM_CLOCK);
     labels?.start();

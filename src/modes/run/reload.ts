@@ -1,6 +1,6 @@
 /** Reloads the configuration file while the fences run, on SIGHUP and whenever its content changes. */
 
-import { SYSTEM_CLOCK } from '../../base/process/clock.ts';
+import type { Clock } from '../../base/process/clock.ts';
 import { oneLine } from '../../base/process/exit.ts';
 import type { Fence } from '../../control/fence/fence.ts';
 import { reconfigureAll } from '../../control/fence/reconfigure.ts';
@@ -26,13 +26,14 @@ export interface ConfigWatchOptions {
   /** Applies a new configuration. Resolves with the reason if it cannot be applied yet. */
   apply(next: Config): Promise<string | undefined>;
   readonly log: Log;
+  readonly clock: Clock;
 }
 
 /** Creates the watch. The file is not read until `start` is called. */
 export async function watchConfig(options: ConfigWatchOptions): Promise<ConfigWatch> {
-  const { file, log } = options;
+  const { file, log, clock } = options;
   const reload = createReload({
-    clock: SYSTEM_CLOCK,
+    clock,
     running: options.config,
     text: options.text,
     parse: (text) => parseConfig(text, file, process.env),
@@ -71,12 +72,13 @@ interface Text {
   readonly text: string;
 }
 
-async function watchText({ file, text }: ConfigWatchOptions, reload: Reload): Promise<WatchedFiles<Text>> {
+async function watchText({ file, text, clock }: ConfigWatchOptions, reload: Reload): Promise<WatchedFiles<Text>> {
   // The first call of `load` returns the text of the active configuration instead of reading the file. Later reads are
   // compared with that text, so a change made between the process's startup and the start of this watch is not missed.
   let first: Text | undefined = { text };
   let last = text;
   return openWatchedFiles<Text>({
+    clock,
     setting: 'config',
     async load() {
       const found = first ?? readText(file);

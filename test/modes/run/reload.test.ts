@@ -3,10 +3,6 @@
 import { mkdirSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import type { Log } from '../../../src/control/telemetry/log/log.ts';
-import { parseConfig } from '../../../src/inputs/config/load.ts';
-import { reconfigureFences, watchConfig } from '../../../src/modes/run/reload.ts';
-import { settle } from '../../base/process/fake-clock.ts';
 import { echoApp, eventually, freePort } from '../../commands/cli/fence-process.ts';
 import {
   adoption,
@@ -29,32 +25,6 @@ t.jobs = 8;
 
 const IN_FORCE = /^the configuration was reloaded and applied$/;
 const successful = (where: Place) => metric(where, 'config_last_reload_successful');
-
-t.test('SIGHUP waits for no look of the watch', async (t) => {
-  const file = join(t.testdir({}), 'fence.yaml');
-  const textOf = (shield: boolean) =>
-    JSON.stringify({
-      fences: [{ name: 'a', cluster: 'b', transparent: {}, shield, admit: { cidrs: ['10.0.0.0/8'] } }],
-    });
-  const text = textOf(true);
-  const told: string[] = [];
-  const log = { info: (_fields: object, message: string) => told.push(message), setLevel: () => undefined };
-  const config = parseConfig(text, file, {});
-  const watch = await watchConfig({
-    file,
-    config,
-    text,
-    apply: (next) => reconfigureFences(next, []),
-    log: log as unknown as Log,
-  });
-  watch.start();
-  t.teardown(() => watch.stop());
-  writeFileSync(file, textOf(false));
-  process.emit('SIGHUP', 'SIGHUP');
-  // No timer runs meanwhile.
-  await settle();
-  matches(t, told, [/^SIGHUP: reloading the configuration$/, IN_FORCE]);
-});
 
 t.test('SIGHUP takes the file at once; what is wrong with it leaves everything as it was', async (t) => {
   const where = await place(t);

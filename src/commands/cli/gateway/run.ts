@@ -70,6 +70,7 @@ export async function runGateway(file: string, flags: GatewayFlags): Promise<num
           config,
           text,
           log,
+          clock,
           async apply(next) {
             onChange(expectGateway(file, next));
             return undefined;

@@ -4,7 +4,7 @@
 
 import { constants } from 'node:fs';
 import { open } from 'node:fs/promises';
-import { every, SYSTEM_CLOCK } from '../../../base/process/clock.ts';
+import { type Clock, every, SYSTEM_CLOCK } from '../../../base/process/clock.ts';
 import { sameBytes } from '../../../core/protocol/label.ts';
 
 /**
@@ -27,6 +27,8 @@ interface WatchedFilesOptions<T> {
    */
   readonly files?: readonly string[];
   readonly lastGood?: LastGoodFiles | undefined;
+  /** Schedules the reads. Defaults to the system clock. */
+  readonly clock?: Clock;
   /** The setting that specifies the files. It is reported in a FileError. */
   readonly setting: string;
   /**
@@ -73,7 +75,7 @@ export class FileError extends Error {
  * keys or certificates.
  */
 export async function openWatchedFiles<T extends object>(options: WatchedFilesOptions<T>): Promise<WatchedFiles<T>> {
-  const { lastGood } = options;
+  const { lastGood, clock = SYSTEM_CLOCK } = options;
   const id = JSON.stringify([options.setting, options.files]);
   const loaded = await options.load();
   const first = typeof loaded === 'string' ? ((lastGood?.get(id) as T | undefined) ?? loaded) : loaded;
@@ -124,7 +126,7 @@ export async function openWatchedFiles<T extends object>(options: WatchedFilesOp
     problem: () => problem,
     check,
     start() {
-      cancel ??= every(SYSTEM_CLOCK, WATCH_INTERVAL_MS, () => void check());
+      cancel ??= every(clock, WATCH_INTERVAL_MS, () => void check());
     },
     stop: () => cancel?.(),
   };
