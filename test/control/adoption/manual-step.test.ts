@@ -1,6 +1,17 @@
 import fc from 'fast-check';
 import t from 'tap';
-import { type FleetStep, lastFleetStep, orderAfter, STEP_KINDS } from '../../../src/control/adoption/manual-step.ts';
+import {
+  afterFleetStep,
+  afterOtherChange,
+  endedLocally,
+  type FleetStep,
+  isBehind,
+  isSuperseded,
+  lastFleetStep,
+  orderAfter,
+  STEP_KINDS,
+  wasRaisedWithoutCommand,
+} from '../../../src/control/adoption/manual-step.ts';
 import { STAGES, type Stage } from '../../../src/core/policy/stage.ts';
 import { machineAt, manualStep, wish } from './stages.ts';
 
@@ -134,4 +145,74 @@ t.test(
 t.test('an order never leaves the integers that a report can carry', async (t) => {
   const highest = { sequence: Number.MAX_SAFE_INTEGER, atMs: Number.MAX_SAFE_INTEGER };
   t.strictSame(orderAfter(highest), highest);
+});
+
+t.test('a gateway has missed a command if either its sequence number or its time is lower', async (t) => {
+  const command = down('observe', 2, 20);
+  const known = [up('label', 1, 20), up('label', 2, 10), command, undefined];
+  t.strictSame(
+    known.map((order) => isBehind(order, command)),
+    [true, true, false, false],
+  );
+});
+
+t.test('a command that did not know of a lowered stage is refused only above that stage', async (t) => {
+  const refused = STAGES.filter((stage) => isSuperseded(stage, { sequence: 2, atMs: 2 }, down('accept', 2)));
+  t.strictSame(refused, ['label', 'enforce']);
+});
+
+t.test('only a stage that the configuration or the peers raised counts as raised without a command', async (t) => {
+  const raised = endedLocally('label', { sequence: 0, atMs: 0 });
+  t.ok(wasRaisedWithoutCommand(raised, 'label'));
+  for (const change of [{ kind: 'up' }, { isFleet: true }, { stage: 'accept' }, { from: 'accept' }] as const)
+    t.notOk(wasRaisedWithoutCommand({ ...raised, ...change }, 'label'), JSON.stringify(change));
+});
+
+t.test('an automatic change ends a raised stage, and ends a lowered stage only by advancing past it', async (t) => {
+  for (const [kind, from, to, expected] of [
+    ['up', 'label', 'label', 'up'],
+    ['up', 'label', 'accept', 'ended'],
+    ['down', 'observe', 'accept', 'down'],
+    ['down', 'enforce', 'label', 'down'],
+    ['down', 'accept', 'label', 'ended'],
+  ] as const)
+    t.equal(afterOtherChange(manualStep(kind, 'accept'), { from, to })?.kind, expected, `${kind}, ${from} to ${to}`);
+});
+
+t.test("a late --fleet command replaces a fence's own command only if it lowers the stage further", async (t) => {
+  for (const [own, late, expected] of [
+    [manualStep('up', 'label'), up('enforce', 1), 'up label'],
+    [manualStep('up', 'label'), down('label', 1), 'down label'],
+    [manualStep('down', 'observe'), down('accept', 1), 'down observe'],
+    [manualStep('down', 'label'), down('accept', 1), 'down accept'],
+    [manualStep('ended', 'label'), up('enforce', 1), 'ended enforce'],
+    [manualStep('up', 'label', { isFleet: true }), up('enforce', 1), 'ended enforce'],
+  ] as const) {
+    const { kind, stage } = afterFleetStep(own, late, 'observe');
+    t.equal(`${kind} ${stage}`, expected, `${own.kind} ${own.stage}, then ${late.kind} ${late.stage}`);
+  }
+});
+
+t.test('a --fleet command is stored once, however often the fence hears of it', async (t) => {
+  let writes = 0;
+  const { machine } = machineAt('accept', { persist: async () => void writes++ });
+  for (const _ of [1, 2, 3]) await machine.applyFleetStep(down('label', 1));
+  t.equal(writes, 1);
+});
+
+t.test('a late --fleet command does not undo a stage that the configuration has raised since', async (t) => {
+  const command = down('observe', 1);
+  for (const [change, expected] of [
+    [wish('label', { origin: 'config' }), 'label'],
+    [wish('label', { origin: 'ring' }), 'observe'],
+  ] as const) {
+    const { machine } = machineAt('accept', { lastOrder: () => command });
+    await machine.request(change);
+    await machine.applyFleetStep(command);
+    t.equal(machine.stage(), expected, change.origin);
+  }
+  const { machine } = machineAt('enforce', { lastOrder: () => command });
+  await machine.request(wish('label', { origin: 'config' }));
+  await machine.applyFleetStep(command);
+  t.equal(machine.stage(), 'observe', 'a lower stage in the configuration does not cancel it');
 });

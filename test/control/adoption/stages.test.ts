@@ -444,3 +444,101 @@ t.test('auto leaves the step of a merged ring to a command, and goes on once the
   await clock.pass(60_000);
   t.equal(machine.stage(), 'accept');
 });
+
+t.test('a fence that advanced as the only member takes the stage of peers that appear later', async (t) => {
+  const { machine, clock } = machineAt('observe', { starting: true, auto: true, isSingleMember: () => true });
+  machine.start();
+  await clock.pass(90_000);
+  t.strictSame([machine.stage(), machine.advancedAsSingleMember()], ['label', true]);
+  await machine.begin('observe', 'default', 'no peers');
+  t.ok(machine.advancedAsSingleMember());
+  await machine.begin('label', 'peers', 'a peer');
+  t.strictSame([machine.origin(), machine.advancedAsSingleMember()], ['auto', false], 'the peers agree');
+
+  const other = machineAt('observe', { starting: true, auto: true, isSingleMember: () => true });
+  other.machine.start();
+  await other.clock.pass(45_000);
+  await other.machine.begin('enforce', 'peers', 'a peer');
+  t.strictSame(other.applied, ['accept', 'enforce']);
+});
+
+t.test('only auto at startup counts as advancing as the only member', async (t) => {
+  const { machine, clock } = machineAt('observe', { auto: true });
+  machine.start();
+  await clock.pass(45_000);
+  t.strictSame([machine.stage(), machine.advancedAsSingleMember()], ['accept', false]);
+});
+
+t.test("an idle pod's fence follows its ring's stage, and stores each change", async (t) => {
+  const stored: Stage[] = [];
+  const { machine, clock } = machineAt('observe', { starting: true, persist: async (to) => void stored.push(to) });
+  await clock.pass(1_000);
+  for (const stage of ['observe', 'observe', 'label'] as const) await machine.follow(stage, 'its ring');
+  t.strictSame(stored, ['observe', 'label']);
+  t.strictSame([machine.starting(), machine.sinceMs()], [false, clock.now()]);
+});
+
+t.test('while a change is being applied, nothing else changes the stage', async (t) => {
+  const { machine } = machineAt('observe', {
+    start: { stage: 'observe', origin: 'default' },
+    apply: () => new Promise(() => {}),
+  });
+  void machine.request(wish('accept', { force: true }));
+  await machine.follow('label', 'its ring');
+  await machine.applyFleetStep({ kind: 'up', stage: 'label', sequence: 1, atMs: 1 });
+  t.strictSame([machine.stage(), machine.manualStep()?.stage], ['accept', 'accept']);
+  matches(t, machine.refusal(wish('accept')), { why: /in progress/ });
+});
+
+t.test('the members are queried again only before a change that this fence must check', async (t) => {
+  for (const [name, request, expected] of [
+    ['a command', wish('label'), 1],
+    ['the current stage', wish('accept'), 0],
+    ["the leader's change", wish('label', { origin: 'ring' }), 0],
+    ['a change that was just checked', wish('label', { isRefreshed: true }), 0],
+  ] as const) {
+    let queries = 0;
+    await machineAt('accept', { refresh: async () => void queries++ }).machine.refresh(request);
+    t.equal(queries, expected, name);
+  }
+});
+
+t.test('a starting fence refuses even its placeholder stage, unless the stage is explicit', async (t) => {
+  const { machine } = machineAt('observe', { starting: true });
+  matches(t, machine.refusal(wish('observe')), { code: 'starting' });
+  const single = machineAt('observe', {
+    starting: true,
+    isSingleMember: () => true,
+    step: (to) => stepTo(to, 'unsafe'),
+  });
+  t.equal(single.machine.refusal(wish('label', { origin: 'config' })), undefined);
+  matches(t, single.machine.refusal(wish('accept')), { step: { readiness: 'unsafe' } });
+});
+
+t.test('turning auto on ends a manually lowered stage, but no other reload does', async (t) => {
+  for (const [wasOn, isOn, keeps, isStillLowered] of [
+    [false, true, false, false],
+    [false, true, true, true],
+    [true, true, false, true],
+    [false, false, false, true],
+  ] as const) {
+    const { machine } = machineAt('label', { auto: wasOn });
+    await machine.request(wish('accept'));
+    machine.setAuto(isOn, keeps);
+    t.equal(machine.isManuallyLowered(), isStillLowered, `auto from ${wasOn} to ${isOn}, keeping: ${keeps}`);
+  }
+  const { machine } = machineAt('label');
+  machine.setAuto(true);
+  t.equal(machine.manualStep(), undefined);
+});
+
+t.test('a manually raised stage overrides the target stage until the target changes', async (t) => {
+  let goal: Stage = 'observe';
+  const { machine } = machineAt('accept', { goal: () => goal });
+  await machine.request(wish('label'));
+  t.ok(machine.isManuallyRaised());
+  goal = 'accept';
+  t.notOk(machine.isManuallyRaised());
+  await machine.request(wish('accept'));
+  t.notOk(machine.isManuallyRaised());
+});

@@ -338,3 +338,15 @@ t.test('joins are kept in a file of the same version, and damaged ones are repor
   writeFileSync(file, readFileSync(file, 'utf8').replace('10.0.1.254', 'x'));
   matches(t, (await opened(file)).said, [/is corrupt/]);
 });
+
+t.test('a discarded file is deleted and not written again, unless it may belong to another program', async (t) => {
+  const directory = t.testdir({ 'other.json': 'not ours' });
+  for (const name of ['state.json', 'other.json']) {
+    const { state } = await opened(join(directory, name));
+    const saved = name === 'state.json' && state.save('traces', BLUE, 'label');
+    await state.discard();
+    await Promise.all([saved, state.save('traces', BLUE, 'enforce')]);
+    await state.stop();
+  }
+  t.strictSame(readdirSync(directory), ['other.json']);
+});

@@ -7,6 +7,7 @@ import { createServer } from 'node:https';
 import { type AddressInfo, connect, createServer as createTcpServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { text } from 'node:stream/consumers';
 import type { Test } from 'tap';
 import t from 'tap';
 import {
@@ -336,4 +337,29 @@ t.test('a watch that reports an error, and one that makes no sense', async (t) =
     const events = await api.watch('/', {});
     matches(t, await failure(events[Symbol.asyncIterator]().next()), expected);
   }
+});
+
+t.test('a write sends JSON with the right content type, and returns the stored object', async (t) => {
+  const { api, requests, clock } = await serve(t, async (response, request) => {
+    response.writeHead(request.method === 'POST' ? 201 : 200).end(await text(request));
+  });
+  for (const method of ['POST', 'PATCH'] as const)
+    t.strictSame(await api.send(method, '/api/v1/events', { note: 'größe' }), { note: 'größe' });
+  matches(t, requests, [
+    { headers: { 'content-type': 'application/json', 'content-length': '18' } },
+    { headers: { 'content-type': 'application/merge-patch+json' } },
+  ]);
+  t.equal(clock.planned(), 0);
+});
+
+t.test('a write or a page that gets no response times out', async (t) => {
+  const { api, requests, clock } = await serve(t, ignore);
+  const write = failure(api.send('PATCH', '/lease', {}));
+  const page = failure(api.page('/ring', { maxMs: 5_000, maxBytes: 100 }));
+  await until('both requests', () => requests.length === 2);
+  await clock.pass(ANSWER_MAX_MS);
+  matches(t, await Promise.all([write, page]), [
+    { message: /lease did not respond within/ },
+    { message: /ring did not respond within 5 s/ },
+  ]);
 });

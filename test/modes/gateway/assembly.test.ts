@@ -1,0 +1,101 @@
+/** How a whole gateway starts, stops and retires on a mock node. */
+import { readdirSync } from 'node:fs';
+import { join } from 'node:path';
+import t, { type Test } from 'tap';
+import type { GatewayFile } from '../../../src/inputs/config/gateway-schema.ts';
+import { parseConfig } from '../../../src/inputs/config/load.ts';
+import { GatewayAssembly } from '../../../src/modes/assembly/gateway.ts';
+import type { ProcessState } from '../../../src/report/admin/state.ts';
+import { MockPod } from '../../control/fence/mock-pod.ts';
+import { including, lacks, matches } from '../../matches.ts';
+import { MockNode } from './mock-node.ts';
+
+const RULES_REMAIN = /leaving the nftables rules in the pods/;
+
+function configOf(gateway: object, stateFile?: string) {
+  const admin = { writeToken: 'a-token-of-sixteen-characters' };
+  const config = parseConfig(JSON.stringify({ gateway, admin, stateFile, log: { format: 'json' } }), 'g.yaml', {});
+  return { config, settings: config.gateway as GatewayFile };
+}
+
+async function startGateway(t: Test, change: Partial<MockNode> = {}, stateFile?: string) {
+  const pod = new MockPod(t);
+  const node = Object.assign(new MockNode(pod), change);
+  const lines: string[] = [];
+  const assembly = new GatewayAssembly({
+    ...configOf({ stage: 'accept' }, stateFile),
+    nodeName: 'node-1',
+    clock: pod.clock,
+    logDestination: { write: (line: string) => void lines.push(line) },
+  });
+  const gateway = await assembly.start(node);
+  const stop = async () => {
+    await gateway.stop();
+    assembly.log.close();
+  };
+  t.teardown(stop);
+  await pod.pass(6_000);
+  return { pod, node, lines, assembly, stop, state: node.adminState as Required<ProcessState> };
+}
+
+t.test('a gateway fences its pods and leads. When it stops, it releases everything but the rules', async (t) => {
+  const { pod, node, lines, assembly, state, stop } = await startGateway(t);
+  matches(t, assembly.rings.fences, [{ config: { cluster: 'tempo.default' } }]);
+  t.strictSame([node.hasRules, node.leaseHolder, node.running.size], [true, 'gateway', 4]);
+  t.strictSame(await state.gatewayNotReady(), []);
+  matches(t, state.gateway?.cluster(), { isLeader: true });
+  matches(t, lines, including(/admin API on http:\/\/127.0.0.1:9746/));
+  await stop();
+  t.strictSame([node.hasRules, node.leaseHolder, [...node.running]], [true, '', []]);
+  matches(t, lines, including(RULES_REMAIN));
+  await pod.clock.pass(5_000);
+  t.strictSame([pod.paths[0]?.state, pod.clock.planned()], ['stopped', 0]);
+});
+
+t.test('a retired gateway removes its rules and stored files, and does not fence again', async (t) => {
+  const directory = t.testdir();
+  const { pod, node, lines, state, stop } = await startGateway(t, {}, join(directory, 'state.json'));
+  while (!node.hasRules) await pod.pass(250);
+  t.strictSame(await state.retire(), []);
+  node.changeSettings(configOf({ stage: 'observe' }).settings);
+  await pod.pass(3_000);
+  t.strictSame([node.hasRules, node.leaseHolder, pod.paths.length], [false, '', 1]);
+  matches(t, state.gateway?.pods(), [{ why: /the gateway has retired/ }]);
+  matches(t, lines, including(/the gateway is retiring/));
+  await stop();
+  t.strictSame(readdirSync(directory), []);
+  lacks(t, lines.join(), RULES_REMAIN);
+});
+
+t.test('retiring reports each pod whose rules cannot be removed', async (t) => {
+  const { state } = await startGateway(t, { removalError: new Error('nft failed') });
+  t.strictSame(await state.retire(), ['tempo-ingester-0: nft failed']);
+});
+
+t.test('reloaded settings apply at once', async (t) => {
+  const { pod, node, state } = await startGateway(t);
+  node.changeSettings(configOf({ stage: 'accept', shield: false }).settings);
+  await pod.pass(250);
+  matches(t, state.fences, [{ config: { shield: false } }]);
+});
+
+t.test('a gateway counts as scraped for five minutes after a request for its metrics', async (t) => {
+  const { pod, state } = await startGateway(t, { isNetnsDirRight: false, environment: {} });
+  t.notOk(state.isScraped());
+  matches(t, await state.metrics(), { body: /ringfence_/ });
+  t.ok(state.isScraped());
+  await pod.clock.pass(300_000);
+  t.notOk(state.isScraped());
+});
+
+t.test('only a gateway of the Helm chart coordinates, and checks its netnsDir', async (t) => {
+  const installed = await startGateway(t, { isNetnsDirRight: false });
+  matches(t, installed.lines, including(/set the chart's netnsDir/));
+  for (const name of Object.keys(installed.node.environment)) {
+    const environment = { ...installed.node.environment, [name]: '' };
+    const { node, lines, state } = await startGateway(t, { isNetnsDirRight: false, environment });
+    matches(t, state.gateway?.cluster(), { isStandalone: true }, `without ${name}`);
+    t.strictSame([node.leaseHolder, state.report], ['', undefined]);
+    lacks(t, lines.join(), 'netnsDir');
+  }
+});

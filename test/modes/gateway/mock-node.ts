@@ -1,0 +1,114 @@
+/** A node with one Tempo pod, and an API server that lists no other member or gateway. It opens no real socket. */
+import type { GatewayFile } from '../../../src/inputs/config/gateway-schema.ts';
+import type { WritableApi } from '../../../src/inputs/kubernetes/api.ts';
+import { matchesSelector } from '../../../src/inputs/kubernetes/selector.ts';
+import type { GatewayNode } from '../../../src/modes/assembly/gateway-node.ts';
+import type { PodKernel } from '../../../src/modes/gateway/node/pod-kernel.ts';
+import type { ProcessState } from '../../../src/report/admin/state.ts';
+import { APP_ADDRESS } from '../../control/fence/mock-network.ts';
+import type { MockPod } from '../../control/fence/mock-pod.ts';
+import { podOf, tempoPod } from './pods.ts';
+
+const NETNS_FILE = '/run/netns/tempo';
+const NO_CHANGES = { done: [], changes: [] };
+
+export class MockNode implements GatewayNode {
+  environment: NodeJS.ProcessEnv = { RELEASE_NAME: 'ringfence', POD_NAMESPACE: 'ringfence', POD_NAME: 'gateway' };
+  readonly engines: GatewayNode['engines'];
+  readonly scheduler: GatewayNode['scheduler'];
+  /** The watches and servers that have been started and not stopped. */
+  readonly running = new Set<string>();
+  hasRules = false;
+  isNetnsDirRight = true;
+  removalError: Error | undefined;
+  leaseHolder = '';
+  adminState: ProcessState | undefined;
+  changeSettings: (settings: GatewayFile) => void = () => {};
+  readonly #pod: MockPod;
+  readonly #member = tempoPod({ status: { podIP: APP_ADDRESS, podIPs: [{ ip: APP_ADDRESS }] } });
+
+  constructor(pod: MockPod) {
+    this.#pod = pod;
+    this.engines = pod.env.engines;
+    this.scheduler = pod.env.scheduler;
+  }
+
+  readonly api: WritableApi = {
+    get: async (path, { labelSelector = '' }, take) => {
+      if (path.endsWith('/pods') && matchesSelector(labelSelector, podOf(this.#member).labels)) take(this.#member);
+      if (path.endsWith('/leases')) take(this.#lease());
+      return { metadata: { resourceVersion: '1' }, items: [] };
+    },
+    watch: async () => ({ [Symbol.asyncIterator]: () => ({ next: () => new Promise<never>(() => {}) }) }),
+    send: async (_method, path, body) => {
+      if (!path.includes('/leases')) return body;
+      this.leaseHolder = (body as { spec: { holderIdentity: string } }).spec.holderIdentity;
+      return this.#lease();
+    },
+  };
+
+  async watchSettings(onChange: (settings: GatewayFile) => void) {
+    this.changeSettings = onChange;
+    return { ...this.#part('settings'), last: () => ({ successful: true, successMs: 0, problem: undefined }) };
+  }
+
+  watchNamespaces() {
+    return {
+      ...this.#part('namespaces'),
+      find: () => (this.isNetnsDirRight ? NETNS_FILE : undefined),
+      has: () => true,
+    };
+  }
+
+  hasOwnNamespace(): boolean {
+    return this.isNetnsDirRight;
+  }
+
+  async readCniResults(): Promise<string> {
+    return '';
+  }
+
+  listens(): boolean {
+    return true;
+  }
+
+  readSockets(): undefined {
+    return undefined;
+  }
+
+  openPod(): PodKernel {
+    const setRules = async (hasRules: boolean) => {
+      if (!hasRules && this.removalError !== undefined) throw this.removalError;
+      this.hasRules = hasRules;
+      return NO_CHANGES;
+    };
+    return {
+      network: this.#pod.network,
+      watchPorts: () => ({ isTaken: () => false, close() {} }),
+      installRules: () => setRules(true),
+      installWatchRulesOnly: async () => {},
+      removeRules: () => setRules(false),
+      startAdmin: async () => this.#serve("the pod's admin API"),
+      close() {},
+    };
+  }
+
+  async startAdmin(state: ProcessState) {
+    this.adminState = state;
+    return this.#serve('the admin API');
+  }
+
+  #lease() {
+    return { metadata: { uid: 'lease', resourceVersion: '1' }, spec: { holderIdentity: this.leaseHolder } };
+  }
+
+  #part(name: string) {
+    return { start: () => void this.running.add(name), stop: () => void this.running.delete(name) };
+  }
+
+  #serve(name: string) {
+    const { start, stop } = this.#part(name);
+    start();
+    return { address: { address: '127.0.0.1', port: 9746 }, stop: async () => stop() };
+  }
+}
