@@ -2,8 +2,8 @@
 
 import { chmodSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import t from 'tap';
-import { openStateFile, RETRY_MS, STATE_FILE_MAX_BYTES } from '../../../src/control/adoption/state-file.ts';
+import t, { type Test } from 'tap';
+import { NO_RING, openStateFile, RETRY_MS, STATE_FILE_MAX_BYTES } from '../../../src/control/adoption/state-file.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
 import { matches } from '../../matches.ts';
 import { manualStep } from './stages.ts';
@@ -349,4 +349,87 @@ t.test('a discarded file is deleted and not written again, unless it may belong 
     await state.stop();
   }
   t.strictSame(readdirSync(directory), ['other.json']);
+});
+
+/** Opens a file with one entry. */
+async function withEntry(t: Test, change: object) {
+  const { state } = await opened(join(t.testdir({ 'state.json': text({ traces: entry(change) }) }), 'state.json'));
+  return state;
+}
+
+t.test('every part of the ring data survives a restart', async (t) => {
+  const joins = [
+    { address: '10.0.0.9', direction: 'outbound', hasLabel: true, members: [{ name: 'a', address: 'b' }] },
+  ];
+  for (const [transport, appPort] of [
+    ['native', 'used'],
+    ['dskit', 'unused'],
+  ]) {
+    const ring = { transport, appPort, podUid: 'uid-1', addresses: [], joins };
+    const state = await withEntry(t, { ring });
+    t.strictSame(
+      [state.labelOf('traces'), state.labelOf('logs'), state.ringOf('traces', BLUE)],
+      [BLUE, undefined, ring],
+    );
+  }
+  const state = await withEntry(t, {
+    ring: { transport: 'tls', appPort: 'open', podUid: 'x'.repeat(9_999), addresses: [] },
+  });
+  t.strictSame(state.ringOf('traces', BLUE), { transport: undefined, addresses: [] }, 'unknown values are dropped');
+});
+
+t.test('one corrupt join discards the ring data, and keeps the stage', async (t) => {
+  const valid = { address: '10.0.0.9', direction: 'inbound', hasLabel: false, members: [] };
+  const member = { name: 'a', address: '10.0.0.1' };
+  const changes = [
+    { address: 'host' },
+    { direction: 'up' },
+    { hasLabel: 1 },
+    { members: {} },
+    { members: [null] },
+    { members: [{ name: 'a' }] },
+    { members: [{ address: '10.0.0.1' }] },
+    { members: Array(999).fill(member) },
+  ];
+  for (const joins of [{}, [null], Array(999).fill(valid), ...changes.map((change) => [{ ...valid, ...change }])]) {
+    const state = await withEntry(t, { ring: { podUid: 'uid-1', addresses: [], joins } });
+    t.strictSame(
+      [state.stageOf('traces', BLUE), state.ringOf('traces', BLUE)],
+      ['label', NO_RING],
+      JSON.stringify(joins).slice(0, 99),
+    );
+  }
+});
+
+t.test('a corrupt command or learned label is ignored', async (t) => {
+  const step = manualStep('up', 'label');
+  for (const change of [
+    { kind: 'x' },
+    { stage: 'x' },
+    { from: 'x' },
+    { sequence: -1 },
+    { atMs: 0.5 },
+    { isFleet: 1 },
+  ]) {
+    const state = await withEntry(t, { manualStep: { ...step, ...change } });
+    t.equal(state.manualStepOf('traces', BLUE), undefined, JSON.stringify(change));
+  }
+  for (const change of [{ label: 'xyz' }, { label: 12 }, { wire: 'x' }, { stage: 'x' }]) {
+    const state = await withEntry(t, { app: { label: '61', wire: 'own', stage: 'enforce', ...change } });
+    t.strictSame(
+      [state.stageOf('traces', BLUE), state.ringOf('traces', BLUE).app],
+      ['label', undefined],
+      JSON.stringify(change),
+    );
+  }
+});
+
+t.test('a stopped state file does not retry a failed write', async (t) => {
+  const { state, clock } = await opened(join(t.testdir({ file: '' }), 'file', 'state.json'));
+  await state.save('traces', BLUE, 'label');
+  await state.save('traces', BLUE, 'enforce');
+  t.equal(clock.planned(), 1);
+  await state.stop();
+  await state.save('traces', BLUE, 'accept');
+  t.equal(clock.planned(), 0);
 });

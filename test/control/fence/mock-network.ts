@@ -4,6 +4,7 @@ import { EventEmitter } from 'node:events';
 import type { Socket } from 'node:net';
 import { Duplex } from 'node:stream';
 import type { AnsweredFence } from '../../../src/control/probe/fleet.ts';
+import { parseAddress } from '../../../src/core/protocol/address.ts';
 import { encodeLabelHeader, peekPacketLabel } from '../../../src/core/protocol/label.ts';
 import {
   decodeMessage,
@@ -22,6 +23,9 @@ export const GOSSIP_PORT = 7946;
 
 const NO_BYTES = new Uint8Array(0);
 const STREAM_LIMITS = { nodes: 100, userBytes: 0, expandedBytes: 0 };
+
+/** An address in the form that a fence's peer table takes. */
+export const bytesOf = (address: string): Uint8Array => parseAddress(address) as Uint8Array;
 
 export const hex = (text: string): string => Buffer.from(text).toString('hex');
 

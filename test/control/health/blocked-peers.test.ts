@@ -6,6 +6,7 @@ import {
   type RejectionSeries,
 } from '../../../src/control/health/blocked-peers.ts';
 import type { Rejection } from '../../../src/proxy/contract.ts';
+import { matches } from '../../matches.ts';
 import { row } from '../adoption/readiness/evidence-rows.ts';
 import { rejection } from '../telemetry/helpers.ts';
 
@@ -63,8 +64,32 @@ t.test('whose rejections they are', async (t) => {
   );
   const fence = { outcome: 'fence', stage: 'enforce', starting: false, atMs: series.lastMs } as const;
   t.equal(isMember({ row: row({ listed: false, fence }), isAllowed: false }), true, 'it has a fence of this ring');
+  const unlisted = row({ listed: false, fence: undefined, changedMs: 0 });
+  t.equal(isMember({ row: unlisted }), true, 'an alive member inside a CIDR has sent the label');
+  t.equal(isMember({ row: { ...unlisted, state: 'dead' } }), false, 'a dead one is unsure');
+  t.equal(
+    isMember({ row: { ...unlisted, ownMs: 0, hasRecentOwnLabel: false, probe: undefined } }),
+    false,
+    'so is one without proof',
+  );
+  t.equal(
+    isMember({ row: { ...unlisted, fence: { ...fence, atMs: 1 } }, isAllowed: false }),
+    undefined,
+    'its fence responded before',
+  );
+  t.equal(isMember({ row: { ...listed, foreignLabel: Buffer.from('green') } }), false, 'its member is foreign');
+  t.equal(isMember({ isAllowed: false }, { isDestination: true }), undefined, 'the app has other peers');
   const alive = row({ listed: true, state: 'alive', changedMs: 0 });
   t.equal(isMember({ row: alive }), true);
   t.equal(isMember({ row: alive }, { attempts: 2 }), undefined, 'two incidents');
   t.equal(isMember({ row: { ...alive, changedMs: series.lastMs + 1 } }), undefined, 'it has joined since');
+});
+
+t.test('a series counts attempts, and records who connected to whom', async (t) => {
+  const seconds = [0, 1, 2, 25, 26, 50];
+  matches(t, ongoing(seconds, 50), [{ attempts: 3, hasConnected: true, isDestination: false }]);
+  matches(t, ongoing(seconds, 50, { direction: 'outbound' }), [{ hasConnected: false, isDestination: true }]);
+  matches(t, ongoing(seconds, 50, { direction: 'outbound', kind: 'packet' }), [{ isDestination: true }]);
+  matches(t, ongoing(seconds, 50, { transport: 'dskit', kind: 'packet' }), [{ hasConnected: false }]);
+  t.strictSame(ongoing([0, 60], 136), [], 'no pause is longer than 75 s');
 });
