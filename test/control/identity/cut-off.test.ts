@@ -38,6 +38,8 @@ const [KNOCK, DIAL] = [refused('inbound', 'label_missing'), refused('outbound', 
 const FENCED: ExaminationResult = { fence: 'ours', member: 'ingester-8', reply: 'answers' };
 const ABSENT: ExaminationResult = { fence: 'none', reply: 'absent' };
 const MUTE: ExaminationResult = { fence: 'none', reply: 'rebuffs' };
+const HANGS: ExaminationResult = { fence: 'none', reply: 'hangs' };
+const REPORTED = { cause: { code: 'stages_apart', lower: 'observe', higher: 'label' }, isApp: false } as const;
 const LONE = { ...UNLISTED, ...DIAL, isAppIsolated: true };
 
 const CASES: Record<string, readonly [Partial<AddressFacts>, ExaminationResult, expected?: string]> = {
@@ -92,6 +94,43 @@ const CASES: Record<string, readonly [Partial<AddressFacts>, ExaminationResult, 
     { fence: 'none', reply: 'hangs' },
     'fence_away likely app',
   ],
+  'DNS has dropped a member whose fence is down': [{ ...UNLISTED, guarded: 'a' }, HANGS, 'fence_away likely'],
+  'an isolated app has met the member whose fence is down': [
+    { isAppIsolated: true, guarded: 'a' },
+    HANGS,
+    'fence_away likely',
+  ],
+  'the app has other peers, and a listed member hangs': [{}, HANGS, 'fence_away likely'],
+  'an unlisted address that once had a fence drops pings': [{ ...UNLISTED, ...KNOCK, guarded: 'a' }, MUTE],
+  'a listed address sends another label': [refused('inbound', 'label_foreign'), MUTE],
+  'a successor with another name tries to join': [
+    { ...BY_DNS, ...KNOCK, guarded: '01K' },
+    bare('01J'),
+    'unfenced likely',
+  ],
+  'a successor is alive': [{ ...BY_DNS, guarded: '01K', hasAliveMember: true }, bare('01J'), 'unfenced likely'],
+  'a successor has lost its join': [{ ...BY_DNS, guarded: '01K', hasLostJoin: true }, bare('01J'), 'unfenced likely'],
+  'a listed address returns the table of another member': [BY_DNS, bare(undefined)],
+  "the peer's fence reports the cause": [{}, { ...FENCED, reportedCause: REPORTED }, 'stages_apart proven'],
+  'the same, but its app is down': [{}, { ...FENCED, reportedCause: REPORTED, reply: 'absent' }],
+  'an isolated app rejects a join': [{ ...KNOCK, isAppIsolated: true }, MUTE, 'refused likely'],
+  'the app dials a rejected address, but has other peers': [{ ...DIAL, isAdmitted: false }, MUTE, 'refused likely'],
+  'the address has been allowed since': [DIAL, FENCED, 'join_lost proven'],
+  'an app stopped restarting long ago': [{ refusal: { ...KNOCK.refusal, firstMs: -60_000, lastMs: -30_000 } }, ABSENT],
+  'the app keeps dialling a pod that has ended': [refused('outbound', 'tls_unterminated', -30_000), ABSENT],
+  'observe no longer rejects it': [
+    { ...refused('inbound', 'tls_unterminated'), stage: 'observe' },
+    FENCED,
+    'join_lost proven',
+  ],
+  'a lower stage still rejects oversized tables': [
+    { ...refused('inbound', 'shield_push_pull_size'), stage: 'accept' },
+    FENCED,
+    'refused proven',
+  ],
+  "the app's own label is rejected": [refused('outbound', 'label_foreign'), FENCED, 'refused proven'],
+  'a member without a fence now sets the label itself': [KNOCK, { ...MUTE, reply: 'answers' }, 'join_lost likely'],
+  'its fence has come, but its app drops pings': [KNOCK, { ...FENCED, reply: 'rebuffs' }],
   'a node has lost its power': [
     { guarded: 'a', ...KNOCK },
     { fence: 'unknown', reply: 'hangs' },
@@ -128,7 +167,7 @@ function watched(answers: ExaminationResult, failing = [ADDRESS]) {
     const row = { peer: { address: ADDRESS }, kind: 'stream', ...KNOCK.refusal, lastMs: clock.now(), ...change };
     world.rejections = [row as RejectionRow];
   };
-  return { world, after, reject };
+  return { world, watch, clock, after, reject };
 }
 
 t.test("a cut-off is not cleared because of a member that only the app's previous process knew", async (t) => {
@@ -214,4 +253,65 @@ t.test('the proof of a cut-off that has ended does not count for the next one', 
   const states = new Set<string>();
   for (let seconds = 0; seconds < 60; seconds += 3) states.add(await after(3));
   t.strictSame([...states], ['', 'unfenced', 'unfenced proven']);
+});
+
+t.test('a known cause is confirmed as soon as the peer reports it', async (t) => {
+  const cause = { code: 'refused', reason: 'peer_not_admitted', address: ADDRESS, isReportedByPeer: true } as const;
+  const { after } = watched({ ...FENCED, reportedCause: { cause, isApp: true } });
+  t.equal(await after(15), 'refused');
+});
+
+t.test('a join clears a lost join, but no other cut-off', async (t) => {
+  const { world, watch, after, clock } = watched(bare('ingester-8'));
+  await after(6);
+  t.equal(watch.lastCutOffMs(), 0);
+  await after(30);
+  watch.noteJoined(ADDRESS);
+  t.equal(await after(0), 'unfenced');
+  world.answers = { ...world.answers, reply: 'answers' };
+  t.equal(await after(6), 'join_lost');
+  t.equal(watch.lastCutOffMs(), clock.now() - 3_000);
+  watch.noteJoined(ADDRESS);
+  t.equal(await after(0), '');
+});
+
+t.test("the app's table is read when a cause is first found, and once more when it is proven", async (t) => {
+  const { world, after } = watched(bare('ingester-8'));
+  let refreshes = 0;
+  world.refresh = () => void refreshes++;
+  await after(24);
+  t.equal(refreshes, 1);
+  await after(120);
+  t.equal(refreshes, 2);
+});
+
+t.test('a vetoed join counts as lost, and the rejection of a member that has joined is forgotten', async (t) => {
+  const vetoed = watched(FENCED);
+  vetoed.world.known = { ...POD, isVetoed: true };
+  t.equal(await vetoed.after(36), 'join_lost');
+
+  const { world, after, reject } = watched(MUTE, []);
+  reject({});
+  world.known = { ...POD, hasAliveMember: true };
+  await after(12);
+  world.known = POD;
+  t.equal(await after(90), '');
+});
+
+t.test('at most four addresses are probed at once, and none of them twice', async (t) => {
+  const clock = createFakeClock();
+  const probed: string[] = [];
+  const watch = new CutOffWatch({
+    clock,
+    refresh() {},
+    snapshot: () => ({ failing, rejections: [], factsAbout: (address) => ({ ...POD, address }) }),
+    examine: ({ address }) => new Promise(() => probed.push(address)),
+  });
+  let failing = ['a', 'b'];
+  for (let seconds = 0; seconds < 60; seconds += 3) {
+    if (seconds === 30) failing = ['a', 'b', 'c', 'd', 'e'];
+    void watch.tick();
+    await clock.pass(3_000);
+  }
+  t.strictSame(probed, ['a', 'b', 'c', 'd']);
 });

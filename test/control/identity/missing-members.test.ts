@@ -108,3 +108,23 @@ t.test("a dead member's successor is pinged on its listed port", async (t) => {
   state.answers = ({ port }) => port === 7947;
   t.ok(await pass(SPLIT_AFTER_MS + 2 * LOOK_MS));
 });
+
+t.test('a silent address is pinged less often than one that responds', async (t) => {
+  const pingsIfAnswering = async (answers: boolean) => {
+    const { state, pass } = scene(row({ listed: true, state: 'dead', fence: undefined }));
+    state.answers = () => answers;
+    await pass(9 * LOOK_MS);
+    return state.pings.length;
+  };
+  t.strictSame([await pingsIfAnswering(true), await pingsIfAnswering(false)], [9, 3]);
+});
+
+t.test('a poll that overlaps another sends no second ping', async (t) => {
+  const { state, watch } = scene(row({ listed: true, state: 'dead' }));
+  await Promise.all([watch.poll(), watch.poll()]);
+  t.strictSame(
+    state.pings,
+    [{ name: undefined, address: '10.0.0.1', port: 7946 }],
+    'its fence has confirmed the member',
+  );
+});

@@ -166,3 +166,40 @@ t.test('the back-off starts again once a name was proven', async (t) => {
   named = running = 'restarted';
   t.strictSame(await lookAfter(2_000), [`${THEIRS} restarted`, `${THEIRS} x`]);
 });
+
+t.test('a pod is probed only for a member that may be its own, and that is not named after a pod', async (t) => {
+  for (const [name, change, pod] of [
+    ['the member has left', { members: () => [{ ...member('x'), state: 'left' as const }] }, POD],
+    ['it is named after the pod', { members: () => [member('pod-0')] }, POD],
+    ["it is at the pod's previous address", { members: () => [member('x', FORMER)], mayBeOurs: () => false }, POD],
+    [
+      'the instance has left',
+      { members: () => [], instances: () => [{ ...instance('x', THEIRS, 0), state: 'LEFT' as const }] },
+      POD,
+    ],
+    ['the pod is ours', {}, { ...POD, isSelected: true, rings: ['ours'] }],
+    [
+      'the address has sent our label since',
+      { mayBeOurs: (_: string, sinceMs?: number) => sinceMs !== undefined },
+      POD,
+    ],
+  ] as const) {
+    const { pods, asked, look } = scene(change);
+    pods.apply({ changed: [pod], forgotten: [] });
+    t.strictSame([await look(), asked], [[], []], name);
+  }
+});
+
+t.test("a pod's table counts only if its sender responds to its name, and only for its own instances", async (t) => {
+  const own = instance('own', THEIRS, 0);
+  const instances = () => [own, instance('elsewhere', '10.0.0.8', 0), { ...own, id: 'left', state: 'LEFT' as const }];
+  t.strictSame(await scene({ members: () => [], instances }).look(), [`${THEIRS} own`, `${THEIRS} x`]);
+  t.strictSame(await scene({ members: () => [], instances, respondsToName: async () => false }).look(), []);
+  t.strictSame(await scene({ instances }).look(), [`${THEIRS} x`], 'no table is read while a ping explains a member');
+});
+
+t.test('polls that overlap probe a pod once', async (t) => {
+  const { asked, look } = scene({});
+  await Promise.all([look(), look()]);
+  t.strictSame(asked, ['x']);
+});

@@ -117,3 +117,36 @@ t.test('a half that gossips on another port is joined', async (t) => {
   t.strictSame(sent, ['10.0.0.4: m4 dead', '10.0.0.3: m1,m2', '10.0.0.1: m3,m4']);
   t.strictSame(said.slice(0, 2), ['m3 joined undefined', 'm4 joined undefined']);
 });
+
+t.test('a join that breaks off says why', async (t) => {
+  const table = (...rows: PushPullNode[]): PushPullAnswer => ({ outcome: 'table', rows, instances: [] });
+  /** Gives the responses in order, and repeats the last one. */
+  const inTurn =
+    (...answers: PushPullAnswer[]) =>
+    async () =>
+      (answers.length > 1 ? answers.shift() : answers[0]) as PushPullAnswer;
+  const peer = table(node(3));
+  for (const [change, expected] of [
+    [{ toApp: inTurn(table(node(1)), { outcome: 'failed' }) }, /^m3 failed the fence's own app did not respond/],
+    [{ toPeer: inTurn(peer, { outcome: 'encrypted' }) }, /^m3 failed 10.0.0.3 encrypts with a key/],
+    [{ toPeer: inTurn(peer) }, /^m3 failed the join was started, but the halves .* do not list/],
+    [{ toPeer: inTurn(peer, peer, table(node(3), node(9))) }, /^m3 failed the join was started, but now/],
+    [{ toPeer: inTurn(table(node(4))) }, /^undefined refused the member list from 10.0.0.3 does not identify/],
+  ] as const)
+    matches(t, (await play([[node(1)], [node(3)]], { addresses: ['10.0.0.3'], ...change })).said, [expected]);
+});
+
+t.test('each member is proven once, and the table of a half is read from few of its members', async (t) => {
+  const there = [3, 4, 5, 6, 7, 8, 9].map((host) => node(host));
+  const proven: string[] = [];
+  const contacted = new Set<string>();
+  await play([[node(1)]], {
+    addresses: there.map((row) => tupleOf('', row).address),
+    hasOwnershipProofSince: async ({ name }) => proven.push(name) > 0,
+    async toPeer(address) {
+      contacted.add(address);
+      return { outcome: 'table', rows: there, instances: [] };
+    },
+  });
+  t.strictSame([proven, contacted.size], [there.map(({ Name }) => Name), 4]);
+});

@@ -104,3 +104,18 @@ t.test('the report ends when the member leaves, stays dead or is replaced', asyn
     t.strictSame(await pass(5), [], JSON.stringify(change));
   }
 });
+
+t.test('a member is pinged every ten seconds, and is reachable if it accepts the connection', async (t) => {
+  const { state, pass } = scene();
+  t.strictSame([await pass(300), state.pings], [['m-3'], 30]);
+  state.result = { outcome: 'silent' };
+  t.strictSame(await pass(10), []);
+});
+
+t.test("without pings, the app's own failures keep a member reported for three minutes", async (t) => {
+  const { state, fail, pass } = scene();
+  state.result = { outcome: 'unable' };
+  t.strictSame(await pass(200, fail), ['m-3']);
+  t.strictSame(await pass(180), ['m-3']);
+  t.strictSame(await pass(5), []);
+});

@@ -699,3 +699,56 @@ t.test("a bypassed fence is reported, even if it does not know its member's name
   matches(t, fleet.report('10.0.0.2', 'b'), { outcome: 'unknown', isBypassed: true });
   t.notOk('isBypassed' in (fleet.report('10.0.0.3', 'c') ?? {}), "another ring's fence on the host does not count");
 });
+
+t.test('a fence that guards another member names it, unless several fences are at the address', async (t) => {
+  const { clock, fleet, state } = stand();
+  state.targets = ['one', 'two', 'split'];
+  state.answers
+    .set('one', fences(fence('a', { advertises: '192.0.2.1:7946', ports: [7946] })))
+    .set('two', fences(fence('a'), fence('b')))
+    .set('split', fences(fence('a'), fence('a', { starting: true })));
+  fleet.start();
+  await clock.pass(INTERVAL_MS - 1);
+  matches(t, fleet.report('one', 'x'), { problem: 'other_member', member: 'a', advertises: '192.0.2.1:7946' });
+  matches(t, fleet.report('one', 'a'), { ports: [7946] });
+  matches(t, fleet.report('two', 'x'), { problem: 'other_member', member: undefined });
+  matches(t, fleet.report('split', 'a'), { problem: 'not_a_fence' }, 'two fences of one app disagree');
+});
+
+t.test('a recheck queries the fences that are not known to be at our stage, unless they just responded', async (t) => {
+  const { clock, fleet, state } = stand();
+  state.answers
+    .set('same', fences(fence('a')))
+    .set('idle', fences(fence(null, { isUnused: true })))
+    .set('hanging', { outcome: 'unknown', problem: 'timeout' })
+    .set('starting', fences(fence('a', { starting: true })))
+    .set('nameless', fences(fence(null)))
+    .set('higher', fences(fence('a', { stage: 'label' })));
+  state.targets = [...state.answers.keys()];
+  fleet.start();
+  await clock.pass(INTERVAL_MS - 1);
+  fleet.stop();
+  const askedBy = async (query: () => Promise<unknown>, afterMs: number) => {
+    await clock.pass(afterMs);
+    state.asked.length = 0;
+    await Promise.all([query(), clock.pass(10)]);
+    return [...state.asked];
+  };
+  t.strictSame(await askedBy(fleet.recheck, RECHECK.freshMs), ['starting', 'nameless', 'higher']);
+  t.strictSame(await askedBy(fleet.recheck, 0), []);
+  t.equal((await askedBy(fleet.refresh, 3 * INTERVAL_MS)).at(-1), 'hanging', 'a refresh queries it last');
+});
+
+t.test('fences at our stage are queried in turns, and one at another stage in every round', async (t) => {
+  const queriesOf = async (stage: Stage) => {
+    const { clock, fleet, state } = stand();
+    state.quota = 1;
+    state.targets = ['a', 'b', 'c', 'd', 'e', 'f'];
+    for (const address of state.targets)
+      state.answers.set(address, fences(fence('m', address === 'a' ? { stage } : {})));
+    fleet.start();
+    await clock.pass(3 * INTERVAL_MS - 1);
+    return state.asked.filter((address) => address === 'a').length;
+  };
+  t.ok((await queriesOf('label')) > (await queriesOf('accept')));
+});

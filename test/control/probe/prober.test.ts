@@ -258,3 +258,34 @@ t.test('a proof is renewed by a datagram alone', async (t) => {
   await clock.pass(INTERVAL_MS);
   t.strictSame([state.asked, state.own], [['packet 10.0.0.1 a'], [A.address]]);
 });
+
+t.test('a padded ping is sent only to a member that responds to small datagrams', async (t) => {
+  const { clock, prober, state } = stand();
+  state.targets = [A, B].map((target) => ({ ...target, paddedBytes: 1_400 }));
+  state.results.set(`packet ${A.address}`, [ANSWERED, SILENT]);
+  state.results.set(`packet ${B.address}`, [{ outcome: 'silent', because: 'absent' }]);
+  prober.start();
+  await clock.pass(INTERVAL_MS - 1);
+  const { packet, padded } = prober.report(A) ?? {};
+  t.strictSame([packet?.silentSinceMs, padded?.silentSinceMs !== 0, padded?.isUnreachable], [0, true, undefined]);
+  matches(t, prober.report(B), { packet: { isUnreachable: true }, padded: { askedMs: 0 } });
+});
+
+t.test(
+  'a member that has not responded on both transports, or could not be pinged, is pinged out of turn',
+  async (t) => {
+    const targets = Array.from({ length: 6 }, (_, i) => ({ name: `m${i}`, address: `10.0.0.${i}`, port: 7946 }));
+    const roundsWithPing = async (leg: string, result: PingResult) => {
+      const { clock, prober, state } = stand(true, 1);
+      state.targets = targets;
+      state.results.set(`${leg} 10.0.0.0`, [result]);
+      prober.start();
+      await clock.pass(3 * INTERVAL_MS - 1);
+      return state.asked.filter((one) => one.startsWith(`${leg === 'packet' ? 'stream' : 'packet'} 10.0.0.0`)).length;
+    };
+    const usual = await roundsWithPing('packet', ANSWERED);
+    for (const leg of ['packet', 'stream'])
+      for (const result of [SILENT, UNABLE])
+        t.ok((await roundsWithPing(leg, result)) > usual, `${leg} ${result.outcome}`);
+  },
+);

@@ -5,14 +5,18 @@ import { MemberAddresses } from '../../../src/control/fence/member-addresses.ts'
 import type { FenceState } from '../../../src/control/fence/state.ts';
 import { missedPortsOf } from '../../../src/control/fence/unfenced-ports.ts';
 import { splitOf, suspectInstancesOf } from '../../../src/control/ring/deviations.ts';
-import { healthProblemsOf } from '../../../src/control/ring/health-problems.ts';
+import { healthProblemsOf, otherProtocolOf } from '../../../src/control/ring/health-problems.ts';
+import { partitionFactsOf } from '../../../src/control/ring/partition-facts.ts';
 import type { GossipView } from '../../../src/core/gossip/view.ts';
 import { RING_CODEC } from '../../../src/core/protocol/dskit-ring.ts';
 import { addressBytes, frame, ping } from '../../core/gossip/frames.ts';
-import { ringDesc } from '../../core/gossip/ring-desc-fixture.ts';
+import { partition, partitionPair, ringDesc } from '../../core/gossip/ring-desc-fixture.ts';
+import { matches } from '../../matches.ts';
 import { fedFence } from '../../report/admin/overview/fed-fence.ts';
 import { dnsRow, fenceAt, row } from '../adoption/readiness/evidence-rows.ts';
 import { changed, type StateChange } from '../fence/state-kit.ts';
+import { rejection } from '../telemetry/helpers.ts';
+import { ringsOf } from './rings-kit.ts';
 
 type Adoption = NonNullable<StateChange['adoption']>;
 
@@ -110,4 +114,91 @@ t.test("a pair of members is reported if one's fence does not intercept the othe
   t.strictSame(missedWith({ unlabelled, fence: intercepting(7946) }), []);
   t.strictSame(missedWith({ fence: intercepting(7950) }), [], 'its app sends the label itself');
   t.strictSame(missedWith({ unlabelled, fence: intercepting(7950), state: 'left' }), []);
+});
+
+t.test(
+  'a running instance at a local address outside the allowlist is reported, whoever has registered it',
+  async (t) => {
+    for (const [id, ip, expected] of [
+      ['prod-0', APP_ADDRESS, undefined],
+      ['prod-0', OUTSIDE, 'outside'],
+      ['prod-1', OUTSIDE, 'wrong_address'],
+      ['prod-1', '192.0.2.2', 'outside'],
+      ['prod-1', '10.0.7.1', undefined],
+      ['ingester-7', OUTSIDE, 'outside'],
+    ] as const) {
+      const fed = fedFence();
+      const fence = fenceOf(
+        { own: { has: (one) => [APP_ADDRESS, OUTSIDE, '10.0.7.1'].includes(one), port: 7946 } },
+        fed,
+      );
+      // An instance counts as running from its second heartbeat.
+      kindOf(fence, id, ip);
+      fed.pass(5_000);
+      t.equal(kindOf(fence, id, ip), expected, `${id} at ${ip}`);
+    }
+    const advertised = fedFence({ addressOf: (i) => (i === 0 ? OUTSIDE : `10.0.0.${i}`) });
+    t.equal(kindOf(fenceOf({}, advertised), 'prod-0', OUTSIDE), undefined, 'the app advertises that address');
+  },
+);
+
+t.test('an app speaks another protocol only while it dials with it, and has never gossiped', async (t) => {
+  const protocolOf = (change: object, laterMs = 0, streamsOutbound = 0) => {
+    const fed = fedFence({ members: 0 });
+    const row = {
+      ...rejection(),
+      direction: 'outbound',
+      reason: 'stream_unknown_type',
+      excerpt: 'HTTP/2',
+      lastMs: fed.context.now(),
+      ...change,
+    };
+    fed.pass(laterMs);
+    return otherProtocolOf(
+      changed(fed, {
+        inspection: { gossip: { size: () => 0, heardMs: () => 0 } as GossipView },
+        rejections: { rejections: () => [row as never] },
+        path: { counts: () => ({ ...fed.path.counts(), streamsOutbound }) },
+      }),
+    );
+  };
+  t.strictSame(
+    [protocolOf({}), protocolOf({}, 3_600_000), protocolOf({}, 3_600_000, 1)],
+    ['HTTP/2', undefined, 'HTTP/2'],
+  );
+  for (const change of [{ direction: 'inbound' }, { reason: 'label_foreign' }, { excerpt: '' }])
+    t.equal(protocolOf(change), undefined, JSON.stringify(change));
+});
+
+t.test("a ring's report has its partition rings, its suspect instances and the keys that it cannot read", async (t) => {
+  const fed = fedFence();
+  const fence = fenceOf({}, fed);
+  const source = frame({ atMs: fed.context.now(), kind: 'stream' });
+  const other = { key: 'tracker', codec: 'replicaDesc', value: Uint8Array.of(1), deleted: false, updateTimeMs: 0 };
+  for (const pair of [partitionPair({ partitions: [partition(1)] }), other, { ...other, key: 'old', deleted: true }])
+    fed.inspection.gossip?.kv(source, pair);
+  kindOf(fence, 'ingester-7', OUTSIDE);
+  matches(t, await ringsOf([fence]).of(fence.config).report(), {
+    suspectInstances: [{ id: 'ingester-7' }],
+    partitions: { rings: [Object], instances: [{ id: 'ingester-7', hasLeft: false }], otherKeys: [{ key: 'tracker' }] },
+  });
+  fed.pass(fed.config.memory.windowMs + 1);
+  matches(t, partitionFactsOf(fence), { rings: [], instances: [] }, 'gossip no longer has the partition ring');
+});
+
+t.test('a rejected sender is named only if its gossip shows one member at its address', async (t) => {
+  const fed = fedFence();
+  for (const address of ['10.9.0.1', '10.9.0.2']) fed.knock({ address });
+  for (const [name, address] of [
+    ['dev-1', '10.9.0.1'],
+    ['dev-2', '10.9.0.2'],
+    ['dev-3', '10.9.0.2'],
+    ['dev-4', '10.9.0.4'],
+  ] as const)
+    fed.claim(name, address);
+  const report = await ringsOf([fed]).of(fed.config).report();
+  t.strictSame(Object.fromEntries(report?.foreignNames ?? []), {
+    '10.9.0.1 tempo.dev': 'dev-1',
+    '10.9.0.2 tempo.dev': null,
+  });
 });

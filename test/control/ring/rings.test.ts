@@ -5,6 +5,7 @@ import { EMPTY_RINGS_MAX } from '../../../src/control/ring/rings.ts';
 import type { Stage } from '../../../src/core/policy/stage.ts';
 import { matches } from '../../matches.ts';
 import { adminFence } from '../../report/admin/helpers.ts';
+import { machineAt, wish } from '../adoption/stages.ts';
 import { fenceState, type StateChange } from '../fence/state-kit.ts';
 import { ringsOf } from './rings-kit.ts';
 
@@ -113,4 +114,31 @@ t.test("a request at one pod's address changes the stage of that pod alone", asy
   t.strictSame([a.stage(), b.stage()], ['observe', 'accept']);
   await ring.requestStage(request);
   t.strictSame([a.stage(), b.stage()], ['accept', 'accept']);
+});
+
+/** A ring with one fence for each stage machine. */
+function ringWith(...machines: ReturnType<typeof machineAt>['machine'][]) {
+  const fences = machines.map((machine, i) => member(`f${i}`, 'tempo', { adoption: { machine } }).fence);
+  return ringsOf(fences).of(ofRing('f', 'tempo') as never);
+}
+
+t.test('a check and a change each query the members once, and a starting fence blocks neither', async (t) => {
+  let queries = 0;
+  const { machine } = machineAt('observe', { refresh: async () => void queries++ });
+  const ring = ringWith(machine, machineAt('observe', { starting: true }).machine);
+  await ring.checkStage(wish('accept'));
+  t.strictSame([queries, machine.stage()], [1, 'observe']);
+  await ring.requestStage(wish('accept'));
+  t.strictSame([queries, machine.stage()], [2, 'accept']);
+});
+
+t.test('a --fleet command limits the stage of new fences, until a user raises a fence here', async (t) => {
+  const { machine } = machineAt('label');
+  const ring = ringWith(machine, machineAt('label').machine);
+  await ring.requestStage(wish('accept', { fleet: { sequence: 3, atMs: 3 } }));
+  t.strictSame([ring.loweredStage(), ring.lastOrder()], ['accept', { sequence: 3, atMs: 3 }]);
+  await machine.request(wish('observe'));
+  t.equal(ring.loweredStage(), 'accept');
+  await machine.request(wish('accept'));
+  t.equal(ring.loweredStage(), undefined);
 });

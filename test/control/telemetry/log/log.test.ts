@@ -8,6 +8,7 @@ import {
   SAMPLED_KEYS_MAX,
   SAMPLED_LINES_MAX,
 } from '../../../../src/control/telemetry/log/log.ts';
+import { createFakeClock } from '../../../base/process/fake-clock.ts';
 import { matches } from '../../../matches.ts';
 import { until } from '../../../proxy/sockets.ts';
 import { rejection } from '../helpers.ts';
@@ -190,4 +191,28 @@ t.test("otel has OTLP's shape and the names of the semantic conventions", async 
     'exception.stacktrace': text('Error: x\n at y'),
     'ringfence.mixed': { arrayValue: { values } },
   });
+});
+
+t.test('each interval summarises its own floods and repeated faults, until the log is closed', async (t) => {
+  const clock = createFakeClock();
+  const records: { msg: string; count?: number }[] = [];
+  const destination = { write: (line: string) => void records.push(JSON.parse(line)) };
+  const log = createLog({ level: 'info', format: 'json', clock, ownLabel: () => undefined, destination });
+  const summaryAfter = async (act: () => void) => {
+    act();
+    records.length = 0;
+    await clock.pass(10_000);
+    return records.map(({ msg, count }) => `${msg}: ${count}`);
+  };
+  const flood = () => {
+    for (let i = 0; i < SAMPLED_LINES_MAX + 2; i++) log.rejection('a', rejection({ address: `p${i}` }));
+  };
+  const fault = () => log.fault('a', { code: 'dial_failed', message: 'no route' });
+  t.strictSame(await summaryAfter(flood), ['rejected (total for many peers): 2']);
+  t.strictSame(await summaryAfter(fault), []);
+  t.strictSame(await summaryAfter(() => [1, 2, 3].forEach(fault)), ['no route (2 more since the last log line): 2']);
+  log.setLevel('error');
+  t.strictSame(await summaryAfter(flood), []);
+  log.close();
+  t.equal(clock.planned(), 0);
 });

@@ -147,3 +147,22 @@ t.test('the fences of one ring log a finding once', async (t) => {
   t.strictSame([after('a1', []), after('a2', [])], [0, 1], 'it ends with the last fence that had it');
   t.equal(after('b1', [], FENCE_GONE_MS + 1), 1, 'a fence that is gone does not keep it');
 });
+
+t.test('a peer is logged again after a minute, if it has sent more frames or has been absent since', async (t) => {
+  let lines = 0;
+  const log = createPeerLog(
+    'a',
+    () => LABEL_LOST_WORDS,
+    () => void lines++,
+  );
+  const linesAt = (seconds: number, ...lastTimes: number[]) => {
+    lines = 0;
+    log.logChanges(
+      lastTimes.map((lastMs) => ({ name: undefined, address: '10.0.0.2', lastMs })),
+      seconds * 1_000,
+    );
+    return lines;
+  };
+  t.strictSame([linesAt(0, 1), linesAt(30), linesAt(59, 2), linesAt(60, 2)], [1, 0, 0, 1]);
+  t.strictSame([linesAt(200, 2), linesAt(201, 2), linesAt(202), linesAt(203, 2)], [0, 0, 0, 1]);
+});

@@ -1,0 +1,113 @@
+/** How pings use their sockets, and what they conclude from a socket's failures. The sockets are mocks. */
+import { EventEmitter } from 'node:events';
+import { setImmediate } from 'node:timers/promises';
+import t from 'tap';
+import { PACKET_WAIT_MS } from '../../../src/control/probe/ping.ts';
+import type { PingRound } from '../../../src/control/probe/prober.ts';
+import type { Network } from '../../../src/proxy/network.ts';
+import { createFakeClock } from '../../base/process/fake-clock.ts';
+import { ack, answered, LISTEN, pingerOf, pingIn, SILENT, UNABLE } from './ping-kit.ts';
+
+const V4 = { name: 'm', address: '10.0.0.2', port: 7946 };
+const V6 = { ...V4, address: 'fd00::2' };
+const ABSENT = { ...SILENT, because: 'absent' };
+
+class MockSocket extends EventEmitter {
+  readonly from: string | undefined;
+  readonly sent: Uint8Array[] = [];
+  readonly closings: string[] = [];
+
+  constructor(from: string | undefined) {
+    super();
+    this.from = from;
+  }
+
+  address = () => ({ port: 40_000 });
+  send = (bytes: Uint8Array) => void this.sent.push(bytes);
+  write = this.send;
+  close = () => void this.closings.push('closed');
+  destroy = () => void this.closings.push('reset');
+  destroySoon = this.close;
+  ack = () => ack(pingIn(this.sent[0] as Uint8Array).SeqNo);
+}
+
+function startRound(listenAddress = '10.0.0.1') {
+  const clock = createFakeClock();
+  const sockets: MockSocket[] = [];
+  const open = (_to: unknown, from?: string) => sockets[sockets.push(new MockSocket(from)) - 1];
+  const network = { datagrams: open, connect: open } as unknown as Network;
+  const mode = { ...LISTEN, listen: { address: listenAddress, port: 7946 } };
+  const round = pingerOf({ clock, network, mode }).pinger.round() as PingRound & { packet: PingRound['stream'] };
+  const pass = async (ms: number) => {
+    await clock.pass(ms);
+    await setImmediate();
+  };
+  return { round, sockets, clock, pass, socket: (i: number) => sockets[i] as MockSocket };
+}
+
+t.test('a listen fence pings from its own address, unless that is a wildcard or of another IP family', async (t) => {
+  for (const [listen, v4, v6] of [
+    ['10.0.0.1', '10.0.0.1', undefined],
+    ['fd00::1', undefined, 'fd00::1'],
+    ['0.0.0.0', undefined, undefined],
+    ['::', undefined, undefined],
+  ] as const) {
+    const { round, sockets } = startRound(listen);
+    for (const ping of [round.packet, round.stream]) for (const target of [V4, V6]) void ping(target);
+    t.strictSame(
+      sockets.map(({ from }) => from),
+      [v4, v6, v4, v6],
+      listen,
+    );
+  }
+});
+
+t.test('a failed UDP socket ends only its own pings, and is not opened again in that round', async (t) => {
+  const { round, sockets, socket, clock } = startRound();
+  const pings = [round.packet(V4), round.packet(V6)];
+  for (const _ of [1, 2]) socket(0).emit('error', new Error('ENOBUFS'));
+  socket(1).emit('message', socket(1).ack(), V6);
+  t.strictSame(await Promise.all([...pings, round.packet(V4)]), [UNABLE, answered('none'), UNABLE]);
+  round.close();
+  round.close();
+  t.strictSame([sockets.map(({ closings }) => closings), clock.planned()], [[['closed'], ['closed']], 0]);
+});
+
+t.test('a flood of other datagrams from the member is not searched for the response', async (t) => {
+  const { round, socket, pass } = startRound();
+  const ping = round.packet(V4);
+  for (let i = 0; i < 8; i++) socket(0).emit('message', ack(0), V4);
+  socket(0).emit('message', socket(0).ack(), V4);
+  await pass(PACKET_WAIT_MS);
+  t.strictSame(await ping, SILENT);
+});
+
+t.test('a connection is closed gracefully only after a response, and leaves no timer', async (t) => {
+  for (const [event, expected, closing] of [
+    ['data', answered(undefined), 'closed'],
+    ['close', SILENT, 'reset'],
+  ] as const) {
+    const { round, socket, clock } = startRound();
+    const ping = round.stream(V4, 1_000, 5_000);
+    socket(0).emit('connect');
+    socket(0).emit(event, socket(0).ack());
+    socket(0).emit('end');
+    t.strictSame([await ping, socket(0).closings, clock.planned()], [expected, [closing], 0]);
+  }
+});
+
+t.test('a slow member gets more time only if it has accepted the connection', async (t) => {
+  for (const [isAccepted, slowMs, expected, connections] of [
+    [true, 5_000, answered(undefined), 1],
+    [true, 0, SILENT, 1],
+    [false, 0, ABSENT, 1],
+    [false, 5_000, ABSENT, 2],
+  ] as const) {
+    const { round, sockets, socket, pass } = startRound();
+    const ping = round.stream(V4, 1_000, slowMs);
+    if (isAccepted) socket(0).emit('connect');
+    for (let passedMs = 0; passedMs < 3_000; passedMs += 200) await pass(200);
+    if (isAccepted) socket(0).emit('data', socket(0).ack());
+    t.strictSame([await ping, sockets.length], [expected, connections], `accepted: ${isAccepted}, ${slowMs} ms`);
+  }
+});
