@@ -41,6 +41,7 @@ async function startGateway(t: Test, change: Partial<MockNode> = {}, stateFile?:
 t.test('a gateway fences its pods and leads. When it stops, it releases everything but the rules', async (t) => {
   const { pod, node, lines, assembly, state, stop } = await startGateway(t);
   matches(t, assembly.rings.fences, [{ config: { cluster: 'tempo.default' } }]);
+  matches(t, lines, including(/guards default\/tempo-ingester-0/));
   t.strictSame([node.hasRules, node.leaseHolder, node.running.size], [true, 'gateway', 4]);
   t.strictSame(await state.gatewayNotReady(), []);
   matches(t, state.gateway?.cluster(), { isLeader: true });
@@ -49,13 +50,12 @@ t.test('a gateway fences its pods and leads. When it stops, it releases everythi
   t.strictSame([node.hasRules, node.leaseHolder, [...node.running]], [true, '', []]);
   matches(t, lines, including(RULES_REMAIN));
   await pod.clock.pass(5_000);
-  t.strictSame([pod.paths[0]?.state, pod.clock.planned()], ['stopped', 0]);
+  t.strictSame([pod.paths[0]?.state, pod.clock.planned(), node.api.watches.size], ['stopped', 0, 0]);
 });
 
 t.test('a retired gateway removes its rules and stored files, and does not fence again', async (t) => {
   const directory = t.testdir();
   const { pod, node, lines, state, stop } = await startGateway(t, {}, join(directory, 'state.json'));
-  while (!node.hasRules) await pod.pass(250);
   t.strictSame(await state.retire(), []);
   node.changeSettings(configOf({ stage: 'observe' }).settings);
   await pod.pass(3_000);
@@ -98,4 +98,26 @@ t.test('only a gateway of the Helm chart coordinates, and checks its netnsDir', 
     t.strictSame([node.leaseHolder, state.report], ['', undefined]);
     lacks(t, lines.join(), 'netnsDir');
   }
+});
+
+t.test('an annotation lowers the stage at once, and raises it only when that is safe', async (t) => {
+  const { pod, node, lines, state, assembly } = await startGateway(t);
+  await assembly.rings.fences[0]?.adoption.machine.begin('accept', 'peers', 'a peer');
+  const after = async (stage: string, ms: number) => {
+    lines.length = 0;
+    node.annotate({ 'ringfence.dev/stage': stage });
+    await pod.pass(ms);
+    const logged = lines.flatMap((line) => /applied the new settings|not applied yet/.exec(line) ?? []);
+    return [state.fences[0]?.adoption.machine.stage(), logged];
+  };
+  t.strictSame(await after('enforce', 20_000), ['accept', ['not applied yet']]);
+  const [waiting] = JSON.parse((await state.report?.('{"nonce":"n","rosters":[]}', 'token'))?.body ?? '').waiting;
+  matches(t, waiting, {
+    rings: ['tempo.default'],
+    text: /has new settings that are not applied yet/,
+    isOnlyStage: true,
+  });
+  t.strictSame(await after('observe', 1_000), ['observe', ['applied the new settings']]);
+  t.strictSame(await after('observe', 10_000), ['observe', []]);
+  matches(t, state.gateway?.pods(), [{ state: 'fenced' }]);
 });

@@ -1,4 +1,4 @@
-import t from 'tap';
+import t, { type Test } from 'tap';
 import { firstStage } from '../../../src/control/adoption/first-stage.ts';
 import type { Fence } from '../../../src/control/fence/fence.ts';
 import { START_WITHIN_MS } from '../../../src/control/fence/unused-port.ts';
@@ -6,8 +6,9 @@ import type { Pod } from '../../../src/inputs/kubernetes/pod.ts';
 import { PORT_CHECK_INTERVAL_MS } from '../../../src/modes/gateway/app-ports.ts';
 import { RECONCILE_INTERVAL_MS } from '../../../src/modes/gateway/pod-reconciler.ts';
 import { ringLabelsOf } from '../../../src/modes/gateway/ring-labels.ts';
+import { StartError } from '../../../src/proxy/contract.ts';
 import { wish } from '../../control/adoption/stages.ts';
-import { matches } from '../../matches.ts';
+import { including, matches } from '../../matches.ts';
 import { LEARNED, setUp } from './mock-gateway.ts';
 import { alertmanagerPod, podOf, tempoPod } from './pods.ts';
 
@@ -449,4 +450,90 @@ t.test('only a few pods get their fences at the same time, and the others follow
   await clock.pass(3_000);
   t.equal(pods.length - fences.size, opened.length, 'the same limit applies when the fences are replaced');
   await clock.pass(10_000);
+});
+
+/** A gateway that has started, and has found the pod `a`. */
+async function withPod(t: Test, change: Partial<ReturnType<typeof setUp>['world']> = {}, address = '10.0.0.1') {
+  const kit = setUp(t);
+  kit.spaces.set('ns-a', address);
+  kit.gateway.start();
+  await kit.after(() => Object.assign(kit.world, { pods: [pod('a', address)], ...change }));
+  return kit;
+}
+
+t.test('rules that block gossip are removed, and tested before they are installed again', async (t) => {
+  const { world, clock, after, done, states } = await withPod(t, {}, 'fd00::1');
+  matches(t, world.context, { needsRuleTest: false, families: [6] });
+  t.strictSame(
+    await after(() => Object.assign(world, { blockingError: new StartError('tool_failed', 'blocks gossip') })),
+    ['remove ns-a'],
+  );
+  matches(t, states(), [/blocks gossip$/]);
+  world.blockingError = undefined;
+  await clock.pass(3 * RECONCILE_INTERVAL_MS);
+  matches(t, [done.at(-1), world.context], ['open ns-a tempo.default', { needsRuleTest: true }]);
+  await after(() => Object.assign(world, { pods: [pod('a', 'fd00::1', { annotations: { cluster: 'other' } })] }));
+  matches(t, world.context, { needsRuleTest: false }, 'the rules have worked since');
+});
+
+t.test('a problem with the kernel is reported until a fence has opened', async (t) => {
+  const { world, clock, after, gateway, spaces } = await withPod(t, { fails: 'no nftables', code: 'kernel_lacks' });
+  matches(t, gateway.pods(), [{ kernelProblem: 'no nftables', why: 'has no fence, because no nftables' }]);
+  world.fails = undefined;
+  t.strictSame(await after(() => {}), [], 'a change does not shorten the pause');
+  await clock.pass(3 * RECONCILE_INTERVAL_MS);
+  matches(t, world.context, { wasRefusedByKernel: true });
+  await after(() => spaces.clear());
+  matches(t, gateway.pods(), [
+    { kernelProblem: undefined, why: 'has no network namespace on this node yet', plan: { fences: [Object] } },
+  ]);
+});
+
+t.test('a fence that opens while the gateway stops or retires is closed again', async (t) => {
+  for (const [end, expected] of [
+    ['stop', 'leave ns-a'],
+    ['retire', 'remove ns-a'],
+  ] as const) {
+    let open = () => {};
+    const { gateway, clock, done, fences, after } = await withPod(t, {
+      opensAfter: new Promise((resolve) => (open = resolve)),
+    });
+    matches(t, gateway.pods(), [{ why: 'is getting its fence' }]);
+    await gateway[end]();
+    open();
+    await clock.pass(0);
+    t.strictSame([done.at(-1), fences.size, clock.planned(), gateway.isRetired()], [expected, 0, 0, end === 'retire']);
+    t.strictSame(await after(() => {}), []);
+  }
+});
+
+t.test('a pod whose port another program takes is logged, and keeps its rules for the new guard', async (t) => {
+  const { world, after, lines } = await withPod(t);
+  t.strictSame(await after(() => Object.assign(world, { isPortTaken: true })), [
+    'leave ns-a',
+    'open ns-a tempo.default',
+  ]);
+  matches(t, lines, including(/^cannot fence default\/a: has no fence, because/));
+  await after(() => Object.assign(world, { isPortTaken: false }));
+  matches(t, world.context, { needsRuleTest: true });
+});
+
+t.test('the CNI results are polled only for running pods with their own network', async (t) => {
+  const pods = [
+    pod('new'),
+    pod('finished', undefined, { finished: true }),
+    pod('host', undefined, { hostNetwork: true }),
+  ];
+  t.strictSame([...new Set((await withPod(t, { pods })).world.asked)], ['new']);
+});
+
+t.test('a pod that has lost its fence because it never listens says so', async (t) => {
+  const idle = { ...podOf(alertmanagerPod()), addresses: ['10.0.0.1'], ready: true as const };
+  const { clock, gateway } = await withPod(t, { pods: [idle], stage: 'observe' });
+  matches(t, gateway.pods(), [{ hasNoListener: undefined }]);
+  await clock.pass(START_WITHIN_MS + PORT_CHECK_INTERVAL_MS);
+  matches(t, gateway.pods(), [{ hasNoListener: true }]);
+  matches(t, (await withPod(t, { pods: [pod('a', '10.0.0.1', { annotations: { fence: 'off' } })] })).gateway.pods(), [
+    { hasNoListener: undefined },
+  ]);
 });

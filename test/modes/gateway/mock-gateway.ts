@@ -17,6 +17,7 @@ import type { Guard } from '../../../src/modes/gateway/guard.ts';
 import type { PodSockets } from '../../../src/modes/gateway/moved-port.ts';
 import type { OtherGateways } from '../../../src/modes/gateway/other-gateways.ts';
 import { createPodIndex } from '../../../src/modes/gateway/pod-index.ts';
+import type { GuardStartContext } from '../../../src/modes/gateway/pod-reconciler.ts';
 import { createGatewayView } from '../../../src/modes/gateway/view.ts';
 import { StartError } from '../../../src/proxy/contract.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
@@ -48,6 +49,9 @@ export function setUp(t: Test, written = '', kept = new AppNamings(), isCoordina
     code: 'tool_failed',
     /** What the last guard was told. */
     start: undefined as FenceStart | undefined,
+    context: undefined as GuardStartContext | undefined,
+    /** Why the rules of each open guard block gossip. */
+    blockingError: undefined as StartError | undefined,
     isPortTaken: false,
     isClusterCurrent: true,
     /** Responds to a request for a pod by name, with the API objects that have the name. */
@@ -93,8 +97,9 @@ export function setUp(t: Test, written = '', kept = new AppNamings(), isCoordina
     rings: { add: (fence) => fences.add(fence), remove: (fence) => fences.delete(fence) },
     clock,
     log: { info: say, warn: say } as unknown as Log,
-    async guard(file, fences, { starts }) {
-      [world.start] = starts.values();
+    async guard(file, fences, context) {
+      world.context = context;
+      [world.start] = context.starts.values();
       if (world.fails !== undefined) throw new StartError(world.code, world.fails);
       done.push(`open ${file} ${fences.map(({ cluster }) => cluster).join()}`);
       if (world.opensAfter !== undefined) await world.opensAfter;
@@ -102,6 +107,7 @@ export function setUp(t: Test, written = '', kept = new AppNamings(), isCoordina
       return {
         ...fakeGuard(file, isPortTaken ? [] : fences, done, podLists, world.stage),
         interceptedPorts: isPortTaken ? [7946] : undefined,
+        blockingError: () => world.blockingError,
         isOutdated: () => world.isPortTaken !== isPortTaken,
       };
     },
@@ -136,7 +142,7 @@ function fakeGuard(
   done: string[],
   podLists: PodLists,
   stage: Stage,
-): Omit<Guard, 'isOutdated'> {
+): Omit<Guard, 'isOutdated' | 'blockingError'> {
   const watches = configs.map(({ name, cluster }) => podLists.of(cluster).watch(() => done.push(`refresh ${name}`)));
   const end = (how: string) => async () => {
     for (const watch of watches) watch.stop();
@@ -148,12 +154,12 @@ function fakeGuard(
         ({
           config,
           inspection: {},
+          context: { now: () => 0, peers: { records: () => [] } },
           app: { learned: LEARNED },
           adoption: { machine: machineAt(stage).machine, unusedPort: { isUnused: () => false } },
-        }) as Fence,
+        }) as unknown as Fence,
     ),
     updateRules: async () => {},
-    blockingError: () => undefined,
     stop: end('leave'),
     removeRulesAndStop: end('remove'),
   };

@@ -1,19 +1,19 @@
 /** A node with one Tempo pod, and an API server that lists no other member or gateway. It opens no real socket. */
 import type { GatewayFile } from '../../../src/inputs/config/gateway-schema.ts';
-import type { WritableApi } from '../../../src/inputs/kubernetes/api.ts';
-import { matchesSelector } from '../../../src/inputs/kubernetes/selector.ts';
 import type { GatewayNode } from '../../../src/modes/assembly/gateway-node.ts';
 import type { PodKernel } from '../../../src/modes/gateway/node/pod-kernel.ts';
 import type { ProcessState } from '../../../src/report/admin/state.ts';
 import { APP_ADDRESS } from '../../control/fence/mock-network.ts';
 import type { MockPod } from '../../control/fence/mock-pod.ts';
-import { podOf, tempoPod } from './pods.ts';
+import { MockApi } from '../../inputs/kubernetes/mock-api.ts';
+import { tempoPod } from './pods.ts';
 
 const NETNS_FILE = '/run/netns/tempo';
 const NO_CHANGES = { done: [], changes: [] };
 
 export class MockNode implements GatewayNode {
   environment: NodeJS.ProcessEnv = { RELEASE_NAME: 'ringfence', POD_NAMESPACE: 'ringfence', POD_NAME: 'gateway' };
+  readonly api = new MockApi();
   readonly engines: GatewayNode['engines'];
   readonly scheduler: GatewayNode['scheduler'];
   /** The watches and servers that have been started and not stopped. */
@@ -25,27 +25,27 @@ export class MockNode implements GatewayNode {
   adminState: ProcessState | undefined;
   changeSettings: (settings: GatewayFile) => void = () => {};
   readonly #pod: MockPod;
-  readonly #member = tempoPod({ status: { podIP: APP_ADDRESS, podIPs: [{ ip: APP_ADDRESS }] } });
+  readonly #member = tempoPod({ status: { podIP: APP_ADDRESS, podIPs: [{ ip: APP_ADDRESS }] } }) as {
+    metadata: object;
+  };
 
   constructor(pod: MockPod) {
     this.#pod = pod;
     this.engines = pod.env.engines;
     this.scheduler = pod.env.scheduler;
-  }
-
-  readonly api: WritableApi = {
-    get: async (path, { labelSelector = '' }, take) => {
-      if (path.endsWith('/pods') && matchesSelector(labelSelector, podOf(this.#member).labels)) take(this.#member);
-      if (path.endsWith('/leases')) take(this.#lease());
-      return { metadata: { resourceVersion: '1' }, items: [] };
-    },
-    watch: async () => ({ [Symbol.asyncIterator]: () => ({ next: () => new Promise<never>(() => {}) }) }),
-    send: async (_method, path, body) => {
+    this.annotate({});
+    this.api.put('leases', this.#lease());
+    this.api.send = async (_method, path, body) => {
       if (!path.includes('/leases')) return body;
       this.leaseHolder = (body as { spec: { holderIdentity: string } }).spec.holderIdentity;
       return this.#lease();
-    },
-  };
+    };
+  }
+
+  /** Replaces the annotations of the pod. */
+  annotate(annotations: Readonly<Record<string, string>>): void {
+    this.api.put('pods', { ...this.#member, metadata: { ...this.#member.metadata, annotations } });
+  }
 
   async watchSettings(onChange: (settings: GatewayFile) => void) {
     this.changeSettings = onChange;

@@ -27,3 +27,38 @@ t.test('a move does not apply to a new pod with the same name and the old addres
   moved.dropOutdated([replacement, IN_SLICE]);
   t.strictSame(moved.addressesOf(IN_SLICE), ['10.0.0.1']);
 });
+
+t.test('a move also applies to the EndpointSlices, and a known address is no move', async (t) => {
+  const moved = afterMove();
+  const other = { uid: 'b', service: 'traces/b', pods: [{ ...IN_SLICE, name: 'other' }] };
+  const slices = moved.updateSlices([{ uid: 'a', service: 'traces/a', pods: [IN_SLICE] }, other]);
+  t.strictSame(
+    slices.map(({ pods }) => pods[0]?.addresses),
+    [['10.0.0.2'], ['10.0.0.1']],
+  );
+  t.strictSame([moved.record(POD, []), moved.record(POD, ['10.0.0.2'])], [false, false]);
+});
+
+t.test(
+  "the CNI results of the pod's own namespace show a move, which also applies once its UID is known",
+  async (t) => {
+    const results = [
+      { ...POD, addresses: ['10.0.0.2'] },
+      { ...POD, namespace: 'other', addresses: ['10.0.0.3'] },
+    ];
+    let reads = 0;
+    const readPods = async () => {
+      reads++;
+      return results;
+    };
+    const moved = new MovedPods({ readPods }, { find: () => '/run/netns/a' });
+    t.strictSame(await Promise.all([[], [IN_SLICE], [IN_SLICE]].map((pods) => moved.checkLocalPods(pods))), [
+      false,
+      true,
+      false,
+    ]);
+    t.strictSame([moved.addressesOf(POD), reads], [['10.0.0.2'], 1]);
+    results[0] = { ...POD, addresses: ['10.0.0.4'] };
+    t.ok(await moved.checkLocalPods([IN_SLICE]), 'it has moved again');
+  },
+);

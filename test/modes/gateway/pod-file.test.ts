@@ -1,4 +1,4 @@
-import { readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { hasMemberLabel } from '../../../src/modes/gateway/known-apps.ts';
@@ -166,4 +166,50 @@ t.test('to an earlier release, the pods that it would not select have opted out'
     [{}, { stage: 'accept', fence: 'off' }],
   );
   t.strictSame((await open()).atStart, world.known, 'this release reads them as they were');
+});
+
+t.test('a file with one malformed pod is ignored, and other malformed entries are dropped', async (t) => {
+  const pod = podOf(tempoPod());
+  const load = async (change: object) => {
+    const stored = { version: 1, atMs: createFakeClock().wallNow(), pods: [pod], annotations: {}, ...change };
+    return (await setUp(t, JSON.stringify(stored)).open()).atStart;
+  };
+  t.equal(await load({ version: 2 }), undefined);
+  for (const key of ['uid', 'addresses', 'containers', 'labels'])
+    t.equal(await load({ pods: [pod, { ...pod, [key]: 1 }] }), undefined, key);
+  const record = { id: 'a', naming: 'release', isAdvanced: true, ofSiblings: { siblingOf: [{ entries: [] }] } };
+  const changes = [
+    { id: 1 },
+    { naming: 'x' },
+    { isAdvanced: 1 },
+    { ofSiblings: { siblingOf: 1 } },
+    { ofSiblings: { siblingOf: [{}] } },
+  ];
+  const slice = { service: 'default/gossip', pods: [] };
+  matches(
+    t,
+    await load({
+      kept: [record, ...changes.map((change) => ({ ...record, ...change }))],
+      slices: [slice, { ...slice, service: 1 }, { ...slice, pods: 1 }, { ...slice, pods: [{}] }],
+    }),
+    { kept: [record], slices: [slice] },
+  );
+});
+
+t.test('a discarded file stays deleted, and a failed write is reported', async (t) => {
+  const { clock, world, open, file, problems } = setUp(t);
+  world.known = cluster;
+  const discarded = await open();
+  discarded.scheduleWrite();
+  await clock.pass(WRITE_DELAY_MS);
+  await discarded.discard();
+  discarded.scheduleWrite();
+  await discarded.stop();
+  t.strictSame([existsSync(file), clock.planned()], [false, 0]);
+
+  const unwritable = await open();
+  mkdirSync(file);
+  unwritable.scheduleWrite();
+  await unwritable.stop();
+  matches(t, problems.at(-1), /cannot be written/);
 });

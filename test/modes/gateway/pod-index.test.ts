@@ -59,3 +59,20 @@ t.test('a pod with a mistake in its settings does not count as skipped', async (
     t.equal(podIndex.podAt('10.0.0.3')?.whySkipped, isMisconfigured ? undefined : 'is odd');
   }
 });
+
+t.test("an address shows its pod's phase only if one pod has it, and a ring lists its own pods", async (t) => {
+  const { podIndex } = setUp();
+  t.notOk(podIndex.hasSynced());
+  podIndex.take([
+    member('ready', { addresses: ['10.0.0.1'], ready: true }, 'one'),
+    member('leaving', { addresses: ['10.0.0.2'], leaving: true }, 'one'),
+    ...['a', 'b'].map((name) => member(name, { addresses: ['10.0.0.3'] }, 'hosts')),
+  ]);
+  matches(t, ['10.0.0.1', '10.0.0.2', '10.0.0.3', '10.0.0.4'].map(podIndex.podAt), [
+    { isReady: true, isTerminating: undefined },
+    { isReady: undefined, isTerminating: true },
+    undefined,
+    undefined,
+  ]);
+  matches(t, [podIndex.hasSynced(), podIndex.podsOf('one')], [true, [{ name: 'ready' }, { name: 'leaving' }]]);
+});

@@ -1,7 +1,9 @@
 import t from 'tap';
 import type { Fence } from '../../../src/control/fence/fence.ts';
-import { TEST_INTERVAL_MS, TEST_RETRY_MS, watchRules } from '../../../src/modes/gateway/rules-watch.ts';
+import { gossipFamilies, TEST_INTERVAL_MS, TEST_RETRY_MS, watchRules } from '../../../src/modes/gateway/rules-watch.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
+import { bytesOf } from '../../control/fence/mock-network.ts';
+import { MockPod } from '../../control/fence/mock-pod.ts';
 
 /** Watches a fence whose proofs have these results, and pass afterwards. */
 function setUp(...results: (string | Error | undefined)[]) {
@@ -60,4 +62,24 @@ t.test("the stage of the peers' fences counts, unless observe is configured", as
     await clock.pass(2 * TEST_RETRY_MS);
     t.equal(watch.whyBroken(), why, `${origin}, peers at ${peerStages}`);
   }
+});
+
+t.test("the rules are tested in the IP families of the app's peers, and not of unknown senders", async (t) => {
+  const pod = new MockPod(t);
+  pod.listed.add('10.0.0.2');
+  const fence = await pod.startFence();
+  const { peers, now } = fence.context;
+  peers.learn(bytesOf('fd00::9'), 'none', now());
+  t.strictSame(gossipFamilies([fence], [4]), [4]);
+  peers.learn(bytesOf('10.0.0.2'), 'none', now());
+  t.strictSame(gossipFamilies([fence], [6]), [4]);
+  peers.sent(bytesOf('fd00::2'), 7946, now());
+  t.strictSame(gossipFamilies([fence], []).toSorted(), [4, 6]);
+});
+
+t.test('a watch that stops during a test plans no other', async (t) => {
+  const { clock, lines, watch } = setUp(new Error('the namespace is closed'));
+  watch.stop();
+  await clock.pass(0);
+  t.strictSame([clock.planned(), lines], [0, []]);
 });

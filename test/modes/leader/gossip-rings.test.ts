@@ -9,12 +9,17 @@ import { planPod } from '../../../src/modes/gateway/plan.ts';
 import {
   acceptSpec,
   appNameOf,
+  configuredStagesOf,
   countMembers,
   type ListedRing,
+  labelFactsOf,
   listRings,
   namingsOf,
+  selectedAddresses,
   siblingNodesOf,
 } from '../../../src/modes/leader/gossip-rings.ts';
+import { podDigestsOf } from '../../../src/modes/leader/pod-digests.ts';
+import { digestOf } from '../../../src/modes/leader/status.ts';
 import { matches } from '../../matches.ts';
 import { lokiPod, podOf, tempoPod } from '../gateway/pods.ts';
 import { reportedFence, reportedRing } from './reports.ts';
@@ -180,4 +185,42 @@ t.test('a ring is ruled from where its members run, or last ran', async (t) => {
     specError: /no member runs in this namespace, so set the spec on the GossipRing in b/,
   });
   t.equal(ringOf([running('b')], [spanning, { ...duplicate, generation: 2 }]).namespace, 'b');
+});
+
+t.test("a ring's pods supply its configured stages, and say whether a user has named it", async (t) => {
+  const ringOf = (...members: ReturnType<typeof member>[]) => listRings(members, [])[0] as ListedRing;
+  const annotated = ringOf(member('a', 'n1', { 'ringfence.dev/stage': 'label', 'ringfence.dev/cluster': 'named' }));
+  matches(t, configuredStagesOf(annotated), [{ stage: 'label', source: 'pod annotation' }]);
+  t.strictSame(labelFactsOf(annotated), { ring: 'named', hasExplicitName: true, configuredStages: ['label'] });
+  const { pod } = member('a', 'n1');
+  const plan = planPod({ pod, namespaceAnnotations: {} }, gatewaySchema(fenceSchema.shape).parse({}));
+  matches(
+    t,
+    labelFactsOf({
+      ...annotated,
+      ring: plan.rings?.[0]?.cluster ?? '',
+      pods: [{ pod, namespaceAnnotations: {}, plan, rings: plan.rings }],
+    }),
+    { hasExplicitName: false, configuredStages: [] },
+  );
+});
+
+t.test('only the pods of a ring that no known app has claimed count as selected', async (t) => {
+  const selected = member('a', 'n1');
+  const others = [
+    { ...selected, rings: [] },
+    { ...selected, origin: { app: {} as never } },
+  ];
+  t.strictSame([[...selectedAddresses([selected])], [...selectedAddresses(others)]], [['10.0.0.1'], []]);
+});
+
+t.test('digests ignore the order of keys, and pods that are not running or are terminating', async (t) => {
+  t.equal(digestOf({ b: 1, a: { d: null, c: 2 } }), digestOf({ a: { c: 2, d: null }, b: 1 }));
+  t.not(digestOf(['a']), digestOf({ 0: 'a' }));
+  const pod = podOf(tempoPod());
+  const others = [
+    { ...pod, uid: 'pending', running: false },
+    { ...pod, uid: 'leaving', leaving: true },
+  ];
+  t.strictSame(podDigestsOf([pod, ...others].map((one) => ({ pod: one }))), [digestOf([pod.uid])]);
 });

@@ -5,10 +5,11 @@ import { parseConfig } from '../../../src/inputs/config/load.ts';
 import type { WritableApi } from '../../../src/inputs/kubernetes/api.ts';
 import { ApiError } from '../../../src/inputs/kubernetes/api-error.ts';
 import { type RingObject, readRingObject } from '../../../src/inputs/kubernetes/gossip-ring.ts';
+import type { Pod } from '../../../src/inputs/kubernetes/pod.ts';
 import { planPod } from '../../../src/modes/gateway/plan.ts';
 import { Leader } from '../../../src/modes/leader/leader.ts';
-import type { NodeReport, ReportRequest } from '../../../src/modes/leader/messages.ts';
-import { readStatus } from '../../../src/modes/leader/status.ts';
+import type { NodeReport, ReportedFence, ReportRequest } from '../../../src/modes/leader/messages.ts';
+import { digestOf, readStatus } from '../../../src/modes/leader/status.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
 import { recordingLog } from '../../control/fence/mock-pod.ts';
 import { including, matches } from '../../matches.ts';
@@ -19,9 +20,9 @@ const SETTINGS = parseConfig('gateway: { cluster: tempo }', 'g.yaml', {}).gatewa
 const ROUND_MS = 5_000;
 
 /** A leader of one node, on which one pod of the ring `tempo` runs. */
-function lead() {
+function lead(change: Partial<Pod> = {}) {
   const clock = createFakeClock();
-  const known = { pod: { ...podOf(tempoPod()), node: 'n1' }, namespaceAnnotations: {} };
+  const known = { pod: { ...podOf(tempoPod()), node: 'n1', ...change }, namespaceAnnotations: {} };
   const plan = planPod(known, SETTINGS);
   const fence = reportedFence(known.pod.addresses[0] as string, { name: `default/${known.pod.name}` });
   const cluster = {
@@ -34,13 +35,15 @@ function lead() {
     writes: [] as string[],
     rosters: [] as ReportRequest['rosters'][],
     lines: [] as string[],
+    /** Each query of the node waits for this. */
+    delay: undefined as Promise<void> | undefined,
   };
   const send: WritableApi['send'] = async (method, path, body) => {
     cluster.writes.push(`${method} ${path.split('/').at(-1)}`);
     if (path.endsWith('/events')) return {};
     if (method === 'PUT' && cluster.error !== undefined) throw cluster.error;
     const metadata = { uid: 'u', namespace: 'default', name: 'tempo', generation: 1 };
-    const stored = { ...JSON.parse(JSON.stringify(body)), metadata };
+    const stored = { spec: cluster.object?.spec, ...JSON.parse(JSON.stringify(body)), metadata };
     cluster.object = readRingObject(stored);
     return stored;
   };
@@ -54,6 +57,7 @@ function lead() {
     release: 'ringfence',
     async queryGateway(_address, rosters) {
       cluster.rosters.push(rosters);
+      await cluster.delay;
       return cluster.report;
     },
     isLeader: () => cluster.isLeader,
@@ -175,3 +179,56 @@ t.test(
     t.strictSame(await shownAfter(300_000), ['b was rejected twice']);
   },
 );
+
+t.test('rounds are five seconds apart at rest, and one second while the ring is about to change', async (t) => {
+  const roundsIn20Seconds = async (spec: Record<string, unknown>, change: Partial<ReportedFence>) => {
+    const { cluster, fence, writesDuring } = lead();
+    await writesDuring(ROUND_MS);
+    cluster.object = { ...(cluster.object as RingObject), spec };
+    cluster.report = {
+      node: 'n1',
+      rings: [reportedRing([{ ...fence, ...change }], { settings: digestOf(spec) })],
+      waiting: [],
+    };
+    await writesDuring(2 * ROUND_MS);
+    cluster.rosters.length = 0;
+    await writesDuring(20_000);
+    return cluster.rosters.length;
+  };
+  t.equal(await roundsIn20Seconds({}, {}), 4);
+  t.equal(await roundsIn20Seconds({ stage: 'accept' }, { isSafe: false }), 4, 'the next stage is not safe');
+  t.equal(await roundsIn20Seconds({ stage: 'auto' }, { settleMs: 60_000 }), 20, 'it is settling');
+  t.equal(await roundsIn20Seconds({ stage: 'accept' }, {}), 20, 'the fences have yet to take the step');
+});
+
+t.test('a requested round follows the running one, and never overlaps it', async (t) => {
+  const { leader, cluster, writesDuring } = lead();
+  await writesDuring(2 * ROUND_MS);
+  let respond = () => {};
+  Object.assign(cluster, { rosters: [], delay: new Promise<void>((resolve) => (respond = resolve)) });
+  for (const _ of [1, 2]) {
+    leader.requestRound();
+    await writesDuring(500);
+  }
+  t.equal(cluster.rosters.length, 1);
+  respond();
+  await writesDuring(4_000);
+  t.equal(cluster.rosters.length, 2);
+  await writesDuring(3 * ROUND_MS);
+  t.equal(cluster.rosters.length, 5, 'the usual pace returns');
+});
+
+t.test('the status counts the pods that would start unfenced, and names a pod that waits in this ring', async (t) => {
+  const { cluster, writesDuring, status } = lead();
+  const waiting = [
+    { rings: ['loki'], text: 'default/a is in another ring' },
+    { rings: ['tempo'], text: 'other/b is in another namespace' },
+    { rings: ['tempo'], text: 'default/c has no address' },
+  ];
+  cluster.report = { ...(cluster.report as NodeReport), waiting };
+  await writesDuring(ROUND_MS);
+  matches(t, status(), { startUnfenced: 1, handovers: undefined, next: { against: ['default/c has no address'] } });
+  const awaiting = lead({ awaitsFence: true });
+  await awaiting.writesDuring(ROUND_MS);
+  t.equal(awaiting.status()?.startUnfenced, 0);
+});

@@ -374,3 +374,101 @@ t.test('a ring stays within one stage of an annotated pod whose node is silent',
     statusOf(nodes, { podStages: [lowered, ofSilentPod] }).step?.to;
   t.strictSame([stepWith(lowered), stepWith({ stage: 'enforce', source: 'pod annotation' })], ['accept', undefined]);
 });
+
+t.test('the Reconciling condition says what the ring is waiting for', async (t) => {
+  const auto = { rawSpec: { stage: 'auto' }, spec: { stage: 'auto' } } as const;
+  const waiting = {
+    to: 'accept',
+    isUnsafe: false,
+    against: ['no table yet'],
+    againstTotal: 1,
+    waitMs: 90_000,
+  } as const;
+  const reconcilingWith = (
+    facts: typeof auto | typeof ACCEPT,
+    fence: Partial<ReportedFence>,
+    ring = {},
+    ...others: NodeFacts[]
+  ) => {
+    const own = node('n1', { settings: digestOf(facts.rawSpec), fences: [reportedFence('n1', fence)], ...ring });
+    const { reason, message } = statusOf([own, ...others], facts).conditions[2] ?? {};
+    return `${reason}: ${message}`;
+  };
+  const unsafe = { isSafe: false };
+  const done = node('n2', ACCEPTING);
+  matches(t, reconcilingWith(ACCEPT, {}), /^Stepping: .* from observe to accept/);
+  matches(t, reconcilingWith(auto, { settleMs: 60_000 }), /^Settling: .* has stayed safe for/);
+  matches(
+    t,
+    reconcilingWith(ACCEPT, unsafe, { next: waiting }, done),
+    /no table yet\. .* wait until about 00:02 UTC\.$/,
+  );
+  matches(
+    t,
+    reconcilingWith(ACCEPT, unsafe, { next: waiting }, { ...done, waiting: ['a has no fence'] }),
+    /^Waiting: .*a has no fence\.$/,
+  );
+  matches(
+    t,
+    reconcilingWith(ACCEPT, { stage: 'label' }, { otherStages: ['enforce'] }),
+    /^Waiting: Some fences are still at enforce/,
+  );
+});
+
+t.test('objections are merged by their key, and those of an earlier release by their text', async (t) => {
+  const next = (text: string, key?: string) => ({
+    to: 'accept' as const,
+    isUnsafe: true,
+    against: [text, 'a second problem'],
+    againstTotal: 2,
+    ...(key && {
+      objections: [
+        { key, cuts: true },
+        { key: 'second', cuts: false },
+      ],
+    }),
+  });
+  const cutsOf = (...steps: ReturnType<typeof next>[]) =>
+    statusOf(steps.map((step, i) => node(`n${i}`, { next: step }))).next?.objections?.map(({ cuts }) => cuts);
+  t.strictSame(cutsOf(next('a drops pings', 'a'), next('a is silent', 'a')), [true, false]);
+  t.strictSame(cutsOf(next('a drops pings', 'a'), next('a drops pings')), [true, false]);
+  t.strictSame(cutsOf(next('a drops pings'), next('b drops pings')), [true, true, false]);
+  t.equal(statusOf([node('n1', { next: undefined })]).next, undefined);
+});
+
+t.test('the status has the worst summary of rejected senders', async (t) => {
+  const kindOf = (...kinds: string[]) =>
+    statusOf(kinds.map((kind) => node(kind, { knocks: { ...ISOLATED, kind } }))).knocks?.kind;
+  t.strictSame(
+    [kindOf('none'), kindOf('none', 'rejected'), kindOf('rejected', 'let_in')],
+    [undefined, 'rejected', 'let_in'],
+  );
+});
+
+t.test(
+  "a ring adopts its apps' label only once every member has a gateway's fence, and does not advance meanwhile",
+  async (t) => {
+    const fences = [reportedFence('n1', { appLabel: Buffer.from('mine').toString('hex') })];
+    const withLabel = (ring: Partial<ReportedRing> = {}, pods = 1) =>
+      judge([node('n1', { ...ACCEPTING, fences, unadmitted: [], ...ring })], { ...ACCEPT, pods });
+    const { status, isRelabelling } = withLabel();
+    t.strictSame([status.label ?? status.secondLabel, status.step, isRelabelling], ['mine', undefined, true]);
+    const { label, secondLabel } = withLabel({ otherStages: ['accept'] }).status;
+    t.strictSame([label, secondLabel, judge([node('n1')]).isRelabelling], [undefined, undefined, false]);
+  },
+);
+
+t.test('a new cluster label, a closed gap and a cut-off in a merged ring are Events', async (t) => {
+  const before = statusOf([node('n1')]);
+  const eventsAfter = (change: Partial<RingStatus>, from = before) =>
+    eventsOf(from, { ...before, ...change }).map(({ type, reason, message }) => `${type} ${reason}: ${message}`);
+  matches(t, eventsAfter({ label: 'mine' }), [/^Normal Label: .* "mine"\.$/]);
+  matches(t, eventsAfter({}, { ...before, label: 'mine' }), [/^Normal Label: .* its name/]);
+  t.strictSame(
+    eventsAfter({ ring: undefined, conditions: [] }, { ...before, label: 'mine' }),
+    [],
+    'the ring has no pods',
+  );
+  matches(t, eventsAfter({ step: { from: 'label', to: 'accept', closesGap: true } }), [/^Warning StagesApart/]);
+  matches(t, eventsAfter({ verdict: 'CutOff' }), [/^Warning CutOff/]);
+});

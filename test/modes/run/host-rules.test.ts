@@ -88,3 +88,13 @@ t.test('a clash that breaks no self-test is logged within a minute, and once', a
   await clock.pass(2 * CONFLICT_CHECK_INTERVAL_MS);
   t.equal(logged.length, 1);
 });
+
+t.test('a failed repair is not retried before the next test', async (t) => {
+  const { clock, host } = keep();
+  host.isAllowed = false;
+  for (let passedMs = 0; passedMs < 2 * SELF_TEST_INTERVAL_MS; passedMs += POLL_INTERVAL_MS) {
+    host.hasChanged = true;
+    await clock.pass(POLL_INTERVAL_MS);
+  }
+  t.equal(host.installs, 2);
+});

@@ -1,7 +1,10 @@
 import t from 'tap';
 import { resolveFence } from '../../../src/inputs/config/resolve.ts';
 import { configSchema } from '../../../src/inputs/config/schema.ts';
-import { openFilesLimit, openFilesNeeded } from '../../../src/modes/run/open-files.ts';
+import { openFilesLimit, openFilesNeeded, openFilesWarning } from '../../../src/modes/run/open-files.ts';
+import { configOf } from '../../control/fence/config-kit.ts';
+import { matches } from '../../matches.ts';
+import { requireLinux } from '../../platform.ts';
 
 const needed = (...fences: object[]) => {
   const file = configSchema.parse({ fences: fences.map((fence, i) => ({ name: `f${i}`, cluster: 'c', ...fence })) });
@@ -25,3 +28,17 @@ t.test('the limit is read from the kernel', async (t) => {
   t.equal(openFilesLimit(line('unlimited')), undefined);
   t.equal(openFilesLimit(''), undefined);
 });
+
+t.test(
+  "the warning appears only if the fences need more than this process's limit",
+  { skip: requireLinux() },
+  async (t) => {
+    const { mode, streams } = configOf();
+    const fenceWith = (count: number) => ({
+      mode,
+      streams: { ...streams, limits: { ...streams.limits, streams: count } },
+    });
+    t.equal(openFilesWarning([fenceWith(1)]), undefined);
+    matches(t, openFilesWarning([fenceWith(2 ** 32)]), /^the open file limit is \d+, but the fences may need/);
+  },
+);

@@ -1,4 +1,7 @@
 /** A process starts, drains and stops its fences together with its admin API. */
+
+import { mkdirSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { Fence } from '../../../src/control/fence/fence.ts';
 import { parseConfig } from '../../../src/inputs/config/load.ts';
@@ -79,4 +82,30 @@ t.test('the kernel lets gossip bypass a fence that is down only at observe, or o
   matches(t, await portsAt('enforce', {}), [{ isObserving: false }]);
   matches(t, await portsAt('observe', { whenDown: 'closed' }), [{ isObserving: false, whenDown: 'closed' }]);
   matches(t, await portsAt('enforce', { whenDown: 'closed' }, true), [{ whenDown: 'open' }]);
+});
+
+t.test('a state file that cannot be written is logged, and so is its recovery', async (t) => {
+  const { log, clock, lines } = new MockPod(t);
+  const blocker = join(t.testdir({ state: '' }), 'state');
+  const stateFile = await openConfiguredStateFile(
+    { ...TWO_FENCES, stateFile: join(blocker, 'state.json') },
+    log,
+    clock,
+  );
+  await stateFile?.save('a', Buffer.from('blue'), 'accept');
+  matches(t, lines.at(-1), /^warn the state file: /);
+  rmSync(blocker);
+  mkdirSync(blocker);
+  await stateFile?.save('a', Buffer.from('blue'), 'label');
+  await stateFile?.stop();
+  t.equal(lines.at(-1), 'info the state file is writable again');
+});
+
+t.test('readiness is checked again while the process runs', async (t) => {
+  const { pod, start } = await createFences(t);
+  const running = await start();
+  t.teardown(() => running.stop());
+  (pod.paths[0] as MockPath).notReady = async () => ({ path: ['its rules are missing'], app: [] });
+  await pod.pass(60_000);
+  t.equal((await fetch(`http://127.0.0.1:${running.admin.address.port}/readyz`)).status, 503);
 });

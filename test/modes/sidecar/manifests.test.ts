@@ -59,7 +59,7 @@ t.test('an update keeps the Service and the settings of the first run, and a mis
 });
 
 t.test('what would go wrong later is said now', async (t) => {
-  const policy = (port: number) => ({
+  const policy = (port: number | string) => ({
     apiVersion: 'networking.k8s.io/v1',
     kind: 'NetworkPolicy',
     spec: { ingress: [{ ports: [{ port }] }] },
@@ -86,6 +86,16 @@ t.test('what would go wrong later is said now', async (t) => {
     ],
     [[workload(), policy(7946)], /may block port 9746/],
     [[workload(), policy(7946), policy(9746)], /^$/],
+    [[workload(), policy(9747)], /may block port 9746/],
+    [[workload(), policy('ringfence')], /^$/],
+    [[workload(), { ...policy(7946), spec: { ingress: [{}] } }], /^$/],
+    [[workload(), { ...policy(7946), spec: { podSelector: { matchLabels: { app: 'other' } } } }], /^$/],
+    [[workload(member({ stage: 'label' }))], /starts at label, which CUTS OFF/],
+    [[workload(member({ stage: 'enforce', wire: 'own' }))], /^$/],
+    [[workload(member({ stage: 'auto' }), 'Pod')], /^$/],
+    [[workload(member({ 'admit-pods': 'true' })), service({ publishNotReadyAddresses: false })], /^$/],
+    [[workload(member(), 'Job', { uid: '1' })], /already exists/],
+    [[workload(member(), 'Deployment', { uid: '1' })], /^$/],
     [[workload(member(), 'Pod', { uid: '1' })], /already exists/],
     [[workload(member(), 'Job', { annotations: { 'ringfence.dev/stage': 'auto' } })], /move it to the pod template/],
     [
@@ -107,6 +117,7 @@ t.test('a change or removal that would cut members off is reported', async (t) =
     [{ stage: 'auto' }, { settings: { stage: 'observe' } }, /observe without a safety check/],
     [{ stage: 'enforce' }, { settings: { stage: 'label' } }, /^$/],
     [{}, { settings: { stage: 'auto' } }, /^$/],
+    [{ stage: 'accept', wire: 'own' }, { settings: { stage: 'enforce' } }, /^$/],
     [{ wire: 'own' }, { settings: { wire: '' } }, /LOSES SETTINGS.*--set wire=own/],
     [{ stage: 'auto' }, { uninject: true }, /IS CUT OFF.*advances/],
     [{ wire: 'own' }, { uninject: true }, /IS CUT OFF.*uses a cluster label/],
@@ -224,4 +235,34 @@ t.test("a Role that has the injector's name, but not its annotation, is never re
   delete objects[1].metadata.annotations;
   t.strictSame(kinds(rewrite(objects, { uninject: true }).text), ['Deployment', 'Role']);
   t.strictSame(kinds(rewrite([...objects, service()]).text), ['Deployment', 'Role', 'Service']);
+});
+
+t.test("a cluster label in the app's own settings is reported with the settings that it needs", async (t) => {
+  const warningWith = (annotations: object, label: string, configMap: object = {}) => {
+    const volumes = [{ name: 'config', configMap: { name: 'tempo' } }];
+    const data = { 'tempo.yaml': `memberlist:\n  cluster_label: ${label}` };
+    const objects = [
+      workload(member(annotations, { volumes }), 'Deployment', { name: 'one', namespace: 'a' }),
+      { apiVersion: 'v1', kind: 'ConfigMap', metadata: { name: 'tempo', ...configMap }, data },
+    ];
+    const warning = rewrite(objects).outcomes[0]?.warnings?.find((one) => one.includes('sets the cluster label'));
+    return warning?.split(': add ')[1];
+  };
+  const named = { cluster: 'ring' };
+  t.equal(warningWith(named, 'mine'), '--set cluster=mine');
+  t.equal(warningWith({ 'admit-cidrs': '10.0.0.0/8' }, 'mine'), '--set cluster=mine', 'a CIDR cannot tell rings apart');
+  t.equal(warningWith({ ...named, sends: 'none' }, 'ring'), '--set sends=own --set takes=own --set wire=own');
+  t.equal(warningWith({ sends: 'own', takes: 'own', wire: 'own' }, 'mine'), '--set cluster=mine');
+  for (const label of ['ring', '$LABEL']) t.equal(warningWith(named, label), undefined, label);
+  for (const other of [{ name: 'loki' }, { namespace: 'b' }]) t.equal(warningWith(named, 'mine', other), undefined);
+});
+
+t.test('a Role is written for the namespace and the account of its workload', async (t) => {
+  const bindingOf = (spec: object, metadata: object) =>
+    objectsOf(rewrite([workload(member({}, spec), 'Deployment', metadata)]).text)[2];
+  matches(t, bindingOf({}, { name: 'a' }), { metadata: { namespace: undefined }, subjects: [{ name: 'default' }] });
+  matches(t, bindingOf({ serviceAccount: 'old' }, { name: 'a', namespace: 'b' }), {
+    metadata: { namespace: 'b' },
+    subjects: [{ name: 'old' }],
+  });
 });

@@ -2,6 +2,7 @@
 import { once } from 'node:events';
 import type { IncomingMessage } from 'node:http';
 import { type RequestOptions, request } from 'node:https';
+import { connect } from 'node:net';
 import { text } from 'node:stream/consumers';
 import t, { type Test } from 'tap';
 import { parseConfig } from '../../../src/inputs/config/load.ts';
@@ -12,6 +13,7 @@ import { startWebhook } from '../../../src/modes/webhook/webhook.ts';
 import { recordingLog } from '../../control/fence/mock-pod.ts';
 import { createAuthority } from '../../lab/certificates.ts';
 import { containing, including, matches } from '../../matches.ts';
+import { until } from '../../proxy/sockets.ts';
 import { INJECT, member, reviewOf } from './pods.ts';
 
 const LOOPBACK = { address: '127.0.0.1', port: 0 };
@@ -117,4 +119,24 @@ t.test('a request that cannot be decided gets an error status, and is counted', 
   matches(t, await post(reviewOf(member(), { namespace: 'missing' })), { status: 500, error: /does not exist/ });
   matches(t, lines, including('fault review_failed'));
   matches(t, await admin('/metrics'), /^ringfence_webhook_failures_total 4$/m);
+});
+
+t.test('a failed TLS handshake is logged, but a TCP health check is not', async (t) => {
+  const { webhook, lines, admin } = await start(t);
+  await once(connect(webhook.address.port, '127.0.0.1').end().resume(), 'close');
+  connect(webhook.address.port, '127.0.0.1')
+    .on('error', () => {})
+    .end('GET / HTTP/1.1\r\n\r\n')
+    .resume();
+  await until('the failure', () => lines.includes('fault review_failed'));
+  const metrics = await admin('/metrics');
+  matches(t, metrics, /^ringfence_webhook_failures_total 1$/m);
+  matches(t, metrics, /^process_cpu_seconds_total /m);
+});
+
+t.test("a pod's warnings are logged", async (t) => {
+  const { listNamespaces, lines, post } = await start(t);
+  listNamespaces();
+  await post(reviewOf(member({ [INJECT]: 'enabled', 'ringfence.io/stage': 'auto' })));
+  matches(t, lines, including(/^warn traces\/tempo-\*: .*has no effect/));
 });
