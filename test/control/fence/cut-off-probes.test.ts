@@ -172,3 +172,20 @@ t.test('a fence reports a listed member that it cuts off, until that member gets
   await pod.pass(30_000);
   t.strictSame(fence.adoption.cutOffs(), []);
 });
+
+t.test("a fence of the ring's name in another installation is foreign, unless its address is listed", async (t) => {
+  const pod = new MockPod(t);
+  pod.addPeer('b-2', PEER, { installation: 'theirs' });
+  for (const [address, installation] of [
+    ['10.9.0.1', 'theirs'],
+    ['10.9.0.2', 'ours'],
+  ] as const)
+    pod.network.fences.set(address, [fenceOfPeer('b-9', { installation })]);
+  const fence = await pod.startFence({ ...pod.config(), installation: 'ours', needsListing: true });
+  const fenceAt = async (address: string) =>
+    (await pod.finish(examine(fence, fence.adoption, { address, stage: 'enforce' } as AddressFacts, undefined))).fence;
+  t.strictSame(
+    [await fenceAt(PEER), await fenceAt('10.9.0.1'), await fenceAt('10.9.0.2')],
+    ['ours', 'foreign', 'ours'],
+  );
+});

@@ -1,6 +1,7 @@
 /** What a running fence learns from the frames that its data path hands over for inspection. */
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
+import { hasWrongAppKey } from '../../../src/control/ring/deviations.ts';
 import type { FrameSource } from '../../../src/core/gossip/gossip.ts';
 import { createKeyring, sealPacket, sealStream } from '../../../src/core/protocol/encryption.ts';
 import { encodeMessage, encodePushPull } from '../../../src/core/protocol/messages.ts';
@@ -104,4 +105,35 @@ t.test('members on a port that the fence does not intercept are reported, unless
   );
   pod.showAppTable(fence);
   matches(t, gossipOf(fence).onOtherPorts(pod.clock.now()), [{ address: '10.0.0.4', port: 7000 }]);
+});
+
+t.test('only a frame that the app itself has sent can change or confirm its label', async (t) => {
+  const { pod, fence, packet, stream } = await inspect(t, { stage: 'observe' });
+  const labelled = { labelState: 'foreign', label: Buffer.from('mine') } as const;
+  const message = encodeMessage(ping('b-2', 'app'));
+  pod.app.labels = ['mine'];
+  await packet(labelled, message);
+  await stream({ ...labelled, ...FROM_APP, answer: true }, tableOf());
+  await stream({ ...FROM_APP, labelState: 'malformed' }, message);
+  await pod.pass(2_000);
+  t.strictSame([fence.labels.learned, pod.app.received], [undefined, []]);
+  await packet(FROM_APP, message);
+  t.strictSame([fence.labels.learned?.label.length, pod.app.received], [0, []], 'no label needs no ping');
+});
+
+t.test("a fence does not probe its app's label if that is configured", async (t) => {
+  const { pod, fence, packet } = await inspect(t, { app: { transport: 'native', sends: 'none' } });
+  await packet({ ...FROM_APP, labelState: 'foreign', label: Buffer.from('mine') }, encodeMessage(ping('b-2', 'app')));
+  fence.appLabel.noteUnansweredJoin({ address: '10.0.0.2', transport: 'native', atMs: pod.clock.now() });
+  await pod.pass(2_000);
+  t.strictSame(pod.app.received, []);
+});
+
+t.test("an app has the wrong key if the fence's keys decrypt only its peers' gossip", async (t) => {
+  const { fence, packet } = await inspect(t, withKey(t));
+  const sealedWith = (key: Buffer) => sealPacket(createKeyring([key]), encodeMessage(ping('app')), BLUE, 1, 0);
+  await packet(FROM_PEER, sealedWith(KEY));
+  for (const _ of [1, 2, 3]) await packet(FROM_APP, sealedWith(Buffer.alloc(16, 2)));
+  t.strictSame([fence.inspection.peerWithFittingKey(), hasWrongAppKey(fence)], ['10.0.0.9', true]);
+  t.equal(fence.inspection.seals?.peers(fence.context.now()).length, 1);
 });

@@ -2,7 +2,9 @@ import t from 'tap';
 import { mergeWarningsOf } from '../../../src/control/fence/merge-findings.ts';
 import { createGossipView } from '../../../src/core/gossip/view.ts';
 import { alive, frame, row, START_MS } from '../../core/gossip/frames.ts';
-import { fenceState } from './state-kit.ts';
+import { ringPair } from '../../core/gossip/merged-ring.ts';
+import { fedFence } from '../../report/admin/overview/fed-fence.ts';
+import { changed, fenceState } from './state-kit.ts';
 
 const GRACE_MS = 60_000;
 const ADDRESS = '10.0.0.1';
@@ -34,3 +36,27 @@ t.test('the warning about a new owner of the address is not delayed', async (t) 
   t.strictSame(warned(0), []);
   t.strictSame(warned(GRACE_MS + 1), ['old', 'new']);
 });
+
+t.test(
+  'an instance outside the allowlist causes no warning if it is local, or has the ID of a verified member',
+  async (t) => {
+    for (const [id, address, expected] of [
+      ['ingester-7', '192.0.2.1', ['ingester-7']],
+      ['ingester-7', '127.0.0.1', []],
+      ['prod-1', '192.0.2.1', []],
+      ['prod-0', '192.0.2.9', []],
+    ] as const) {
+      const fed = fedFence();
+      const fence = changed(fed, { adoption: { own: { has: (one) => one === '192.0.2.9', port: 7946 } } });
+      for (const _ of [1, 2, 3]) {
+        fed.pass(GRACE_MS);
+        fed.inspection.gossip?.kv(frame({ atMs: fed.context.now() }), ringPair(id, address, fed.context.now()));
+      }
+      t.strictSame(
+        mergeWarningsOf(fence, fed.context.now()).map(({ name }) => name),
+        expected,
+        `${id} at ${address}`,
+      );
+    }
+  },
+);

@@ -1,10 +1,15 @@
 /** What a running fence notices, logs and repairs by itself as time passes. */
 import t from 'tap';
 import { NO_RING, type RingMemory, type StateFile } from '../../../src/control/adoption/state-file.ts';
+import type { Fence } from '../../../src/control/fence/fence.ts';
+import { Rings } from '../../../src/control/ring/rings.ts';
 import { PodDirectory } from '../../../src/core/gossip/merge/pod-directory.ts';
+import { createPodLists } from '../../../src/inputs/discovery/pod-lists.ts';
 import { row } from '../../core/gossip/frames.ts';
 import { pushPull } from '../../core/gossip/joins.ts';
+import { mockCluster } from '../../inputs/discovery/mock-cluster.ts';
 import { including, matches } from '../../matches.ts';
+import { podOf, tempoPod } from '../../modes/gateway/pods.ts';
 import { APP_ADDRESS, bytesOf, GOSSIP_PORT } from './mock-network.ts';
 import { fenceOfPeer, gossipOf, MockPod, pathOf } from './mock-pod.ts';
 
@@ -20,6 +25,15 @@ function stateFileWith(stored: { ring: RingMemory }): StateFile {
     saveRing: async (_name, _label, ring) => void Object.assign(stored, { ring }),
   };
   return stateFile as StateFile;
+}
+
+/** The pod `red-0` of the ring `red` runs at FOREIGN. */
+function podsOfOtherRing(): PodDirectory {
+  const pods = new PodDirectory();
+  const addresses = [{ address: FOREIGN, isPrevious: false, sinceMs: 0 }];
+  const other = { namespace: 'other', name: 'red-0', rings: ['red'], isSelected: true, services: [], addresses };
+  pods.apply({ changed: [{ ...other, listing: 'placed' }], forgotten: [] });
+  return pods;
 }
 
 t.test('auto advances a ring whose members are all fenced, and logs each change', async (t) => {
@@ -155,10 +169,7 @@ t.test("a gateway strips a member that proves to be another ring's pod, but not 
     ['observe', true, false],
   ] as const) {
     const pod = new MockPod(t);
-    const pods = new PodDirectory();
-    const addresses = [{ address: FOREIGN, isPrevious: false, sinceMs: 0 }];
-    const other = { namespace: 'other', name: 'red-0', rings: ['red'], isSelected: true, services: [], addresses };
-    pods.apply({ changed: [{ ...other, listing: 'placed' }], forgotten: [] });
+    const pods = podsOfOtherRing();
     const foreign = pod.network.addMember('01J', FOREIGN, ['']);
     pod.app.meet(foreign);
     const fence = await pod.startFence(pod.config({ stage }), { pods, podHasAddress: async () => isAtAddress });
@@ -202,4 +213,49 @@ t.test('an app that ignores a join is probed for its label', async (t) => {
   pushPull(gossipOf(fence), PEER, [row('b-2', 'alive', PEER)], { labelState: 'own', atMs: pod.clock.now() });
   await pod.pass(6_000);
   t.equal(fence.labelModes.sends, 'own');
+});
+
+t.test('without the API server, a gateway asks the fences of unlisted peers for their pods', async (t) => {
+  const foundWhile = async (problem: string | undefined) => {
+    const pod = new MockPod(t);
+    const cluster = mockCluster(pod.clock);
+    cluster.put('b-2', ['10.0.0.50']);
+    const podLists = createPodLists(pod.clock);
+    podLists.take(new Map([['blue', [{ pod: { ...podOf(tempoPod()), addresses: [APP_ADDRESS] }, rings: [] }]]]));
+    podLists.setProblem(problem);
+    Object.assign(pod, { rings: new Rings<Fence>({ clock: pod.clock, pods: podLists }) });
+    pod.network.fences.set(PEER, [fenceOfPeer('b-2', { podUid: 'uid-b-2' })]);
+    const found = new Set<string>();
+    const config = { ...pod.config(), sources: [{ kind: 'pods', name: 'blue' }] } as const;
+    const fence = await pod.startFence(config, {
+      podRecords: cluster.records,
+      onPodFound: (uid, at) => found.add(`${uid} ${at}`),
+    });
+    gossipOf(fence).openJoins.renew(PEER, pod.clock.now(), 'native');
+    await pod.pass(6_000);
+    return [...found];
+  };
+  t.strictSame([await foundWhile('the API server is down'), await foundWhile(undefined)], [[`uid-b-2 ${PEER}`], []]);
+});
+
+t.test("a peer's response with the label is recorded as its proof", async (t) => {
+  const pod = new MockPod(t);
+  const peer = pod.addPeer('b-2', PEER, { stage: 'accept' });
+  const fence = await pod.startFence(
+    pod.config({ stage: 'accept', transparent: { port: 7000, peerPorts: [GOSSIP_PORT] } }),
+  );
+  pod.app.meet(peer);
+  pod.showAppTable(fence);
+  await pod.pass(24_000);
+  t.ok(fence.context.peers.recall(bytesOf(PEER), pod.clock.now()).proven);
+});
+
+t.test("a gateway marks another ring's member as left in the app, once it has been seen in gossip", async (t) => {
+  const pod = new MockPod(t);
+  const pods = podsOfOtherRing();
+  pod.app.rows.push(row('red-0', 'alive', FOREIGN));
+  const fence = await pod.startFence(pod.config({ stage: 'accept' }), { pods });
+  pushPull(gossipOf(fence), PEER, pod.app.rows, { direction: 'outbound', atMs: pod.clock.now() });
+  await pod.pass(30_000);
+  matches(t, pod.lines, including(/^warn the app listed members of another ring, .*: red-0$/));
 });

@@ -449,3 +449,38 @@ t.test("the ring's Services reach the rules, also beside a DNS source, and leave
   t.equal(await servicesAfter(new Map()), undefined);
   admission.stop();
 });
+
+t.test('a reload reaches the rules and the gossip view at once', async (t) => {
+  const it = stand({ ...CONFIG, sources: [] });
+  start(it);
+  it.admission.change({ ...CONFIG, sources: [], cidrs: [], names: ['tempo-*'] });
+  matches(t, [it.changes.at(-1), it.identities.at(-1)], [{ byName: true, cidrs: [] }, { names: ['tempo-*'] }]);
+});
+
+t.test('an address is named by a CIDR or by a listing, and a listing is required only once it is known', async (t) => {
+  const it = stand({ ...CONFIG, needsListing: true });
+  it.dns.set('ring.test', ['10.0.0.1']);
+  t.strictSame([it.admission.rules().needsListing, it.admission.answeredMs()], [undefined, undefined]);
+  start(it);
+  await it.clock.pass(0);
+  t.strictSame([it.admission.rules().needsListing, it.admission.answeredMs()], [true, it.clock.now()]);
+  const named = ['192.168.0.1', '10.0.0.1', '10.0.0.2'].map((address) => it.admission.namedBy(address));
+  t.strictSame(named, ['cidr', 'listing', undefined]);
+  t.strictSame(it.admission.listedByDns(), ['10.0.0.1']);
+  it.dns.set('ring.test', new Error('timeout'));
+  await it.clock.pass(REFRESH_MS);
+  t.ok(it.admission.arePodsCurrent(), 'a DNS failure does not make the pods outdated');
+});
+
+t.test('a stopped allowlist has no timers, and reports nothing more', async (t) => {
+  const it = stand();
+  it.dns.set('ring.test', ['10.0.0.1']);
+  start(it);
+  await it.clock.pass(0);
+  it.dns.set('ring.test', ['10.0.0.2']);
+  await it.clock.pass(REFRESH_MS);
+  it.admission.stop();
+  it.changes.length = 0;
+  it.admission.learn({ changed: ['10.0.0.2'] });
+  t.strictSame([it.clock.planned(), it.changes], [0, []]);
+});

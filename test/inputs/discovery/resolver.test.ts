@@ -486,3 +486,25 @@ function missedSince(answers: readonly GoodAnswer[], address: string): number {
   });
   return missedMs;
 }
+
+t.test("an answer's hosts, optional addresses and ports are kept", async (t) => {
+  const addresses = ['10.0.0.1', 'fd00::1'];
+  const ports = { gossipPortAt: (address: string) => (address === '10.0.0.1' ? 7950 : undefined) };
+  const answer = { addresses, hosts: [addresses], optional: ['fd00::1'], ports };
+  const { clock, resolver } = stand(['a', 'b'], { a: [], b: answer as unknown as SourceAnswer });
+  resolver.start();
+  await clock.pass(0);
+  t.strictSame([resolver.hosts(), [...resolver.optional()]], [[addresses], ['fd00::1']]);
+  t.strictSame(
+    addresses.map((address) => resolver.listedPortAt(address, [])),
+    [7950, undefined],
+  );
+});
+
+t.test('a name that stays in the configuration keeps its answer, and a removed name answers no more', async (t) => {
+  const { clock, resolver } = stand(['a', 'b'], { a: ['10.0.0.1'], b: ['10.0.0.2'] });
+  resolver.start();
+  await clock.pass(0);
+  resolver.change({ sources: dnsSources(['a']), graceMs: GRACE_MS });
+  t.strictSame([resolver.listed(), resolver.answered()], [['10.0.0.1'], true]);
+});
