@@ -4,14 +4,14 @@
 
 import { constants } from 'node:fs';
 import { open } from 'node:fs/promises';
-import { type Clock, every, SYSTEM_CLOCK } from '../../../base/process/clock.ts';
+import { every, SYSTEM_CLOCK } from '../../../base/process/clock.ts';
 import { sameBytes } from '../../../core/protocol/label.ts';
 
 /**
  * The polling interval. A change to a file applies only after two consecutive reads return the same content, so it
  * takes up to two intervals.
  */
-const WATCH_INTERVAL_MS = 2_000;
+export const WATCH_INTERVAL_MS = 2_000;
 
 /**
  * Caches the last valid value that was loaded from each list of files. A gateway's fences share this cache, so that a
@@ -27,8 +27,6 @@ interface WatchedFilesOptions<T> {
    */
   readonly files?: readonly string[];
   readonly lastGood?: LastGoodFiles | undefined;
-  /** Schedules the reads. Defaults to the system clock. */
-  readonly clock?: Clock;
   /** The setting that specifies the files. It is reported in a FileError. */
   readonly setting: string;
   /**
@@ -75,7 +73,7 @@ export class FileError extends Error {
  * keys or certificates.
  */
 export async function openWatchedFiles<T extends object>(options: WatchedFilesOptions<T>): Promise<WatchedFiles<T>> {
-  const { lastGood, clock = SYSTEM_CLOCK } = options;
+  const { lastGood } = options;
   const id = JSON.stringify([options.setting, options.files]);
   const loaded = await options.load();
   const first = typeof loaded === 'string' ? ((lastGood?.get(id) as T | undefined) ?? loaded) : loaded;
@@ -126,7 +124,7 @@ export async function openWatchedFiles<T extends object>(options: WatchedFilesOp
     problem: () => problem,
     check,
     start() {
-      cancel ??= every(clock, WATCH_INTERVAL_MS, () => void check());
+      cancel ??= every(SYSTEM_CLOCK, WATCH_INTERVAL_MS, () => void check());
     },
     stop: () => cancel?.(),
   };

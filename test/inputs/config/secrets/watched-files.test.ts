@@ -4,17 +4,14 @@ import {
   openWatchedFiles,
   readSmallFile,
 } from '../../../../src/inputs/config/secrets/watched-files.ts';
-import { createFakeClock } from '../../../base/process/fake-clock.ts';
 import { rejects } from '../../../matches.ts';
 import { requireLinux } from '../../../platform.ts';
 
 t.test("a new fence starts with another fence's last valid value while the files are broken", async (t) => {
-  const clock = createFakeClock();
   const lastGood: LastGoodFiles = new Map();
   let content: { version: number } | string = { version: 1 };
   const open = (file = 'keys') =>
     openWatchedFiles<{ version: number }>({
-      clock,
       lastGood,
       files: [file],
       setting: 'encryption.keyFiles',
@@ -33,8 +30,8 @@ t.test("a new fence starts with another fence's last valid value while the files
   const first = await open();
   t.strictSame(await openBroken(), [1, 'broken: it is empty']);
   content = { version: 2 };
-  first.start();
-  await clock.pass(4_000);
+  await first.check();
+  await first.check();
   t.strictSame(await openBroken(), [2, 'broken: it is empty']);
   await rejects(t, open('other-keys'), { message: 'it is empty' });
 });
