@@ -117,3 +117,26 @@ t.test("a frame gets the table before any gossip is decoded, unless it is a new 
   t.strictSame(await fenceApp.tableForFrame('10.0.0.2'), table);
   t.strictSame(names(), [], "the fence's own list is unchanged");
 });
+
+t.test(
+  'a fence asks for the first table only if its app was already running, and gives up after a while',
+  async (t) => {
+    for (const [foundRunning, quietMs] of [
+      [false, 0],
+      [true, 60_000],
+    ] as const) {
+      const { clock, app } = scene(2, 'transparent', foundRunning);
+      await clock.pass(quietMs);
+      app.hasGossiped = true;
+      await clock.pass(5_000);
+      t.equal(app.asked, 0);
+    }
+  },
+);
+
+t.test('a failed request leaves the view as it is', async (t) => {
+  const { app, fenceApp, names } = scene();
+  app.hasGossiped = true;
+  fenceApp.pushRows = async () => ({ outcome: 'failed' });
+  t.strictSame([await fenceApp.refreshView(), names()], [false, []]);
+});

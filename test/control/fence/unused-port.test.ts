@@ -5,6 +5,7 @@ import { FenceSettings } from '../../../src/control/fence/settings.ts';
 import { START_WITHIN_MS, UnusedPort } from '../../../src/control/fence/unused-port.ts';
 import type { Stage } from '../../../src/core/policy/stage.ts';
 import type { FenceConfig } from '../../../src/inputs/config/resolve.ts';
+import { matches } from '../../matches.ts';
 import { machineAt, wish } from '../adoption/stages.ts';
 import { configOf } from './config-kit.ts';
 
@@ -19,13 +20,14 @@ function stand({ config, before, machine: options }: Setup = {}) {
   const start = { stage: 'observe', origin: 'default' } as const;
   const { clock, machine } = machineAt('observe', { start, isUnused: () => port.isUnused(), ...options });
   const world = { isUp: false, isClosed: true, appLabel: undefined as unknown, ring: [] as Stage[] };
+  const lines: string[] = [];
   const port: UnusedPort = new UnusedPort(
     {
       settings: new FenceSettings({ ...configOf({}), stage: undefined, ...config }),
       env: { clock, podUid: 'uid-2' },
       path: { appUp: () => world.isUp, isPortClosed: () => world.isClosed },
       inspection: { gossip: { appLabel: () => world.appLabel } },
-      log() {},
+      log: (_level, message) => void lines.push(message),
     },
     machine,
     { gossipingStages: () => world.ring, isGossipPort: () => true },
@@ -36,7 +38,7 @@ function stand({ config, before, machine: options }: Setup = {}) {
     await port.tick();
     return machine.stage();
   };
-  return { clock, machine, port, world, stageBeside };
+  return { clock, machine, port, world, lines, stageBeside };
 }
 
 t.test('the port is unused once the app has had time to start, until the app listens', async (t) => {
@@ -121,4 +123,18 @@ t.test('auto takes no step of its own meanwhile', async (t) => {
   world.isUp = true;
   await clock.pass(60_000);
   t.equal(machine.stage(), 'accept');
+});
+
+t.test('the fence logs once when its app becomes idle, and once when the app opens its port', async (t) => {
+  const { clock, port, world, lines } = stand();
+  const checkTwice = async () => {
+    await port.tick();
+    await port.tick();
+    return [port.isIdle(), port.hasNoListener(), lines.splice(0)];
+  };
+  t.strictSame(await checkTwice(), [false, false, []]);
+  await clock.pass(START_WITHIN_MS);
+  matches(t, await checkTwice(), [true, true, [/counts as idle/]]);
+  world.isUp = true;
+  matches(t, await checkTwice(), [false, false, [/no longer idle/]]);
 });

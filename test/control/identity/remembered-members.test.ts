@@ -26,7 +26,13 @@ function stand(...aged: readonly number[]) {
       members: [],
     }),
   );
-  const now = { evidence: [] as ReturnType<typeof row>[], dns: true, appPort: undefined as RingMemory['appPort'] };
+  const now = {
+    evidence: [] as ReturnType<typeof row>[],
+    dns: true,
+    isResting: false,
+    app: undefined as RingMemory['app'],
+    appPort: undefined as RingMemory['appPort'],
+  };
   const saved: RingMemory[] = [];
   const remembering = createRememberedMembers({
     clock,
@@ -35,7 +41,8 @@ function stand(...aged: readonly number[]) {
     currentFacts: () => ({ evidence: now.evidence, isShared: () => false, ownMs: () => 0, holderOf: () => undefined }),
     answered: () => now.dns,
     transport: () => undefined,
-    app: () => undefined,
+    isResting: () => now.isResting,
+    app: () => now.app,
     appPort: () => now.appPort,
     save: (ring) => saved.push(ring),
   });
@@ -133,4 +140,23 @@ t.test('joins outlive a restart, and their end is written at the next look', asy
   joins.pop();
   await clock.pass(MEMBERS_CHECK_INTERVAL_MS);
   t.strictSame(saved, [[join], undefined]);
+});
+
+t.test("a resting fence saves a change of the app's label at once, and its members later", async (t) => {
+  const { clock, now, saved, remembering } = stand();
+  now.isResting = true;
+  remembering.start();
+  const savedAfter = async (ms: number) => {
+    await clock.pass(ms);
+    return saved.splice(0).map(({ app, addresses }) => [app, addresses.length]);
+  };
+  await savedAfter(MEMBERS_CHECK_INTERVAL_MS);
+  now.app = { label: Uint8Array.of(1), wire: 'own' } as RingMemory['app'];
+  now.evidence = [row()];
+  t.strictSame(await savedAfter(2 * MEMBERS_CHECK_INTERVAL_MS), [[now.app, 0]]);
+  t.strictSame(await savedAfter(WINDOW_MS / 10), [[now.app, 1]]);
+  now.evidence = [row(), row({ name: 'm-2', address: '10.0.0.2' })];
+  now.dns = false;
+  remembering.stop();
+  t.strictSame(await savedAfter(0), [[now.app, 2]], 'a fence that stops saves what it knows');
 });

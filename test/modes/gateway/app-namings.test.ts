@@ -227,3 +227,42 @@ t.test("a ring keeps its name when its object no longer counts, as after the Lea
   kept.setFromGossipRings([]);
   t.strictSame(await rings(), ['a loki.r.default']);
 });
+
+t.test("an app's record combines this node's knowledge with the GossipRing's", async (t) => {
+  const merged = (local: object, shared: object) => {
+    const namings = new AppNamings();
+    const record = { id: 'a', naming: 'app', isAdvanced: false, isBySelector: true } as const;
+    namings.restore([{ ...record, ...local }]);
+    namings.setFromGossipRings([{ ...record, ...shared }]);
+    const { isAdvanced, isBySelector } = namings.get('a') ?? {};
+    return [isAdvanced, isBySelector];
+  };
+  const other = { isAdvanced: true, isBySelector: false };
+  t.strictSame(
+    [merged({}, {}), merged(other, {}), merged({}, other)],
+    [
+      [false, true],
+      [true, false],
+      [true, false],
+    ],
+  );
+});
+
+t.test('an app is recorded once a pod has an address, and is saved only when it changes', async (t) => {
+  let saves = 0;
+  const namings = new AppNamings(() => saves++);
+  const update = (addresses: string[]) => {
+    const members = [{ pod: { ...pod('a', 'shop'), addresses }, rings: [] }];
+    namings.update(new Map([['shop', members]]), new Map(), { selector: undefined });
+    return [namings.list().length, saves];
+  };
+  t.strictSame(
+    [update([]), update(['10.0.0.1']), update([])],
+    [
+      [0, 0],
+      [1, 1],
+      [1, 1],
+    ],
+  );
+  matches(t, namings.list(), [{ isBySelector: false }]);
+});

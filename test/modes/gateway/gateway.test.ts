@@ -537,3 +537,45 @@ t.test('a pod that has lost its fence because it never listens says so', async (
     { hasNoListener: undefined },
   ]);
 });
+
+t.test("a pod's new address, reported by its fence, is used only while the API server is unreachable", async (t) => {
+  const { after, world, gateway, clock } = setUp(t);
+  await after(() => (world.pods = [pod('far', '10.0.0.3', { node: 'node-2' })]));
+  const addressesAfter = async (uid: string) => {
+    gateway.onPodFound(uid, '10.0.0.9');
+    await clock.pass(1);
+    return gateway.members().flatMap((one) => one.pod.addresses);
+  };
+  t.strictSame(await addressesAfter('far'), ['10.0.0.3']);
+  world.isClusterCurrent = false;
+  t.strictSame(await addressesAfter('unknown'), ['10.0.0.3']);
+  t.strictSame(await addressesAfter('far'), ['10.0.0.9']);
+});
+
+t.test('only a running pod with its own network is looked up on the node', async (t) => {
+  const { after, world } = setUp(t);
+  const pods = [pod('a'), pod('b', undefined, { finished: true }), pod('c', undefined, { hostNetwork: true })];
+  await after(() => (world.pods = pods));
+  t.strictSame([...new Set(world.asked)], ['a']);
+});
+
+t.test('a gateway plans only after a change, and not at all once it has stopped', async (t) => {
+  const { after, world, spaces, gateway, clock } = setUp(t);
+  spaces.set('ns-a', '10.0.0.1');
+  world.listening.add('ns-a 7946');
+  gateway.start();
+  await after(() => (world.pods = [pod('a', '10.0.0.1'), pod('b')]));
+  await clock.pass(START_WITHIN_MS + PORT_CHECK_INTERVAL_MS);
+  // Each round of planning asks the node for the address of pod b.
+  world.asked.length = 0;
+  const [member] = gateway.members();
+  await clock.pass(3 * RECONCILE_INTERVAL_MS);
+  gateway.refresh();
+  await after(() => {});
+  t.strictSame(world.asked, ['b'], 'a burst of changes causes one round');
+  t.equal(gateway.members()[0], member, 'an unchanged pod keeps its plan');
+  gateway.refresh();
+  await gateway.stop();
+  await after(() => {});
+  t.strictSame([world.asked, clock.planned()], [['b'], 0]);
+});

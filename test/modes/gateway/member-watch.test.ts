@@ -4,6 +4,7 @@ import type { KubernetesApi, WatchEvent } from '../../../src/inputs/kubernetes/a
 import { matchesSelector } from '../../../src/inputs/kubernetes/selector.ts';
 import { createMemberWatch, SIBLING_VALUES_MAX } from '../../../src/modes/gateway/member-watch.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
+import { matches } from '../../matches.ts';
 import { alertmanagerPod, makePod, podOf, tempoPod } from './pods.ts';
 
 const MEMBER = { 'app.kubernetes.io/part-of': 'memberlist' };
@@ -18,12 +19,13 @@ const pod = (podName: string, name: string | undefined, more = {}) =>
 /** A watch beside an API server that filters `pods` by their labels. A list whose selector has `world.slow` in it waits for `answer`. */
 function setUp(t: Test, pods: object[], selector?: string[], slow = 'nothing') {
   const clock = createFakeClock();
-  const world = { lists: [] as string[], slow };
+  const world = { lists: [] as string[], slow, broken: 'nothing', changes: 0, problems: [] as unknown[] };
   const watchers = new Set<{ readonly selector: string; tell(event: WatchEvent): void }>();
   const waiting: (() => void)[] = [];
   const api: KubernetesApi = {
     async get(_, { labelSelector = '' }, take) {
       world.lists.push(labelSelector);
+      if (labelSelector.includes(world.broken)) throw new Error('the list failed');
       if (labelSelector.includes(world.slow)) await new Promise<void>((resolve) => waiting.push(resolve));
       for (const one of pods) if (matchesSelector(labelSelector, podOf(one).labels)) take(one);
       return { metadata: { resourceVersion: '1' }, items: [] };
@@ -46,11 +48,14 @@ function setUp(t: Test, pods: object[], selector?: string[], slow = 'nothing') {
       })();
     },
   };
-  const watch = createMemberWatch({ selector, namespaces: [] }, { api, clock, onChange() {}, onProblem() {} });
+  const watch = createMemberWatch(
+    { selector, namespaces: [] },
+    { api, clock, onChange: () => world.changes++, onProblem: (why) => world.problems.push(why) },
+  );
   watch.start();
   t.teardown(() => watch.stop());
   return {
-    ...{ world, watch, watchers },
+    ...{ clock, world, watch, watchers },
     async names() {
       await setImmediate();
       return watch
@@ -112,4 +117,27 @@ t.test('many new apps push none out that is watched', async (t) => {
   for (let i = 0; i < SIBLING_VALUES_MAX + 10; i++) add(pod(`p${i}`, `app${i}`, MEMBER));
   t.equal((await names()).includes('sibling'), true);
   t.equal(/\((.*)\)/.exec(world.lists.at(-1) ?? '')?.[1]?.split(',').length, SIBLING_VALUES_MAX);
+});
+
+t.test('a failing list of siblings is reported once, and so is its recovery', async (t) => {
+  const { clock, names, world, watch, watchers, add } = setUp(t, [pod('b', 'shop')]);
+  await names();
+  world.broken = 'shop';
+  world.changes = 0;
+  add(pod('a', 'shop', MEMBER));
+  t.strictSame([await names(), world.changes > 0], [['a'], true]);
+  await clock.pass(5_000);
+  matches(t, [world.problems, watch.problem()], [[/the list failed/], /the list failed/]);
+  world.broken = 'nothing';
+  await clock.pass(60_000);
+  t.strictSame([await names(), world.problems.slice(1)], [['a', 'b'], [undefined]]);
+  add(pod('c', 'cart', MEMBER));
+  watch.stop();
+  await names();
+  t.equal(watchers.size, 0, 'a stopped watch leaves no request open');
+});
+
+t.test('a pod without a release has no siblings to watch', async (t) => {
+  const { names, watchers } = setUp(t, [pod('a', 'shop', { ...MEMBER, 'app.kubernetes.io/instance': '' })]);
+  t.strictSame([await names(), watchers.size], [['a'], 7]);
 });

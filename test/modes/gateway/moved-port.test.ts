@@ -39,17 +39,25 @@ const dialling =
 const TCP_AND_UDP: Sockets = () => ({ tcpListeners: [7947], udpPorts: [7947] });
 
 /** Watches a pod whose gossip port is closed. */
-function watch(sockets: Sockets, { pod = lokiPod(), ringStages = [] as string[], origin = {} as PodOrigin } = {}) {
+function watch(
+  sockets: Sockets,
+  { pod = lokiPod(), ringStages = [] as string[], origin = {} as PodOrigin, listens = false } = {},
+) {
   const known = { pod, origin, namespaceAnnotations: {} };
   const planned = { ...known, plan: planPod(known, GATEWAY) };
   const unusedPort = { isUnused: () => true, ringStages: () => ringStages };
-  const fence = { config: planned.plan.fences[0], adoption: { unusedPort } } as unknown as FenceState;
+  const fence = {
+    config: planned.plan.fences[0],
+    adoption: { unusedPort, machine: { starting: () => true } },
+  } as unknown as FenceState;
   let readings = 0;
   const readSockets = () => ({ tcpListeners: [], udpPorts: [], closed: [], ...sockets(readings++) });
-  const ports = new AppPorts('ns', { listens: () => false, readSockets }, 0);
+  const ports = new AppPorts('ns', { listens: () => listens, readSockets }, 0);
+  let changes = 0;
   for (let nowMs = 0; nowMs < START_WITHIN_MS + 6 * READ_INTERVAL_MS; nowMs += 1_000)
-    ports.check(planned, [fence], nowMs);
-  return { ...ports.otherPorts(planned.plan), fences: ports.dropUnneededFences(planned).fences.length };
+    if (ports.check(planned, planned.plan.fences.length > 0 ? [fence] : [], nowMs)) changes++;
+  const fences = ports.dropUnneededFences(planned).fences.length;
+  return { ...ports.otherPorts(planned.plan), fences, readings, changes };
 }
 
 t.test("the app's port is found in its sockets or its arguments", async (t) => {
@@ -94,3 +102,19 @@ t.test('the dry run predicts it, and the annotation fixes it', async (t) => {
   t.strictSame(fixed.map(predictMovedPort), [undefined]);
   matches(t, fixed, [{ fence: { cluster: 'loki.default', mode: { port: 7947 } }, unfencedPorts: [] }]);
 });
+
+t.test(
+  "sockets are read at intervals until the port is found, and only where the app's port can have moved",
+  async (t) => {
+    matches(
+      t,
+      watch(() => ({})),
+      { readings: 6, changes: 1 },
+    );
+    matches(t, watch(TCP_AND_UDP), { readings: 1, changes: 1 });
+    matches(t, watch(dialling(7947)), { readings: 3, changes: 2 }, 'finding the port causes a new plan');
+    const others = [{ listens: true }, { origin: { siblingOf: [] } }];
+    for (const other of others) t.equal(watch(TCP_AND_UDP, other).readings, 0, Object.keys(other).join());
+    t.equal(watch(() => ({})).ring, undefined, 'a pod without other listeners has nothing to report');
+  },
+);

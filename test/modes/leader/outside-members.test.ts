@@ -1,5 +1,6 @@
 import t from 'tap';
 import type { Evidence } from '../../../src/control/adoption/readiness/evidence.ts';
+import type { Situation } from '../../../src/control/adoption/readiness/situation.ts';
 import type { PodDirectory } from '../../../src/core/gossip/merge/pod-directory.ts';
 import {
   type AllowlistFacts,
@@ -33,20 +34,26 @@ t.test('both results last', async (t) => {
   t.strictSame(decide({ reports: [STRICT, SOME] }), STRICT, 'nor does a deleted object');
 });
 
+function outsideWith(
+  member: Partial<Evidence>,
+  pods: readonly object[] = [],
+  recorded?: string[],
+  change: Partial<Situation> = {},
+) {
+  const known = situation([row({ address: '192.0.2.1', ...member })], { stage: 'observe', tableMs: 1, ...change });
+  const { fence } = fenceState({
+    adoption: {
+      own: { has: () => false, port: 7946 },
+      machine: { stage: () => known.stage },
+      admission: { namedBy: (address) => (address.startsWith('10.') ? 'listing' : undefined) },
+      evidence: { situation: () => known },
+    },
+  });
+  const directory = { at: () => pods } as unknown as PodDirectory;
+  return findOutsideMembers([{ ...fence, env: { ...fence.env, pods: directory } }], recorded);
+}
+
 t.test("a member outside the allowlist is found, unless its address is a pod's outdated one", async (t) => {
-  const outsideWith = (member: Partial<Evidence>, pods: readonly object[] = [], recorded?: string[]) => {
-    const known = situation([row({ address: '192.0.2.1', ...member })], { stage: 'observe', tableMs: 1 });
-    const { fence } = fenceState({
-      adoption: {
-        own: { has: () => false, port: 7946 },
-        machine: { stage: () => 'observe' },
-        admission: { namedBy: (address) => (address.startsWith('10.') ? 'listing' : undefined) },
-        evidence: { situation: () => known },
-      },
-    });
-    const directory = { at: () => pods } as unknown as PodDirectory;
-    return findOutsideMembers([{ ...fence, env: { ...fence.env, pods: directory } }], recorded);
-  };
   const podAt = (listing: string, isPrevious = false) => [{ address: '192.0.2.1', pod: { listing }, isPrevious }];
   t.strictSame(outsideWith({}), ['192.0.2.1']);
   t.strictSame(outsideWith({ address: '10.0.0.1' }), []);
@@ -57,3 +64,21 @@ t.test("a member outside the allowlist is found, unless its address is a pod's o
   t.strictSame(outsideWith({}, podAt('unlisted')), []);
   t.strictSame(outsideWith({ state: 'dead' }, [], ['192.0.2.7', '10.0.0.7']), ['192.0.2.7'], 'a recorded one stays');
 });
+
+t.test('above observe, every live member counts, unless it belongs to another ring', async (t) => {
+  t.strictSame(outsideWith({ hasRecentOwnLabel: false }, [], [], { stage: 'accept' }), ['192.0.2.1']);
+  t.strictSame(outsideWith({ foreignLabel: Buffer.from('green') }), []);
+});
+
+t.test(
+  'a new fence reports no result until it has seen a member list at observe, or has run for a minute',
+  async (t) => {
+    const resultWith = (change: Partial<Situation>) =>
+      outsideWith({ state: 'dead' }, [], [], { watchedSinceMs: Number.MAX_SAFE_INTEGER, ...change });
+    t.strictSame(resultWith({}), []);
+    t.equal(resultWith({ tableMs: 0 }), undefined);
+    t.equal(resultWith({ stage: 'accept' }), undefined);
+    t.strictSame(resultWith({ stage: 'accept', watchedSinceMs: -60_000 }), []);
+    t.strictSame(decide({ reports: [] }), {}, 'a ring without reports stays open');
+  },
+);

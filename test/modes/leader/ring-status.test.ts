@@ -472,3 +472,18 @@ t.test('a new cluster label, a closed gap and a cut-off in a merged ring are Eve
   matches(t, eventsAfter({ step: { from: 'label', to: 'accept', closesGap: true } }), [/^Warning StagesApart/]);
   matches(t, eventsAfter({ verdict: 'CutOff' }), [/^Warning CutOff/]);
 });
+
+t.test('the summary says why a ring is not fully covered', async (t) => {
+  const unfenced = { ...node('n1'), report: undefined };
+  const codeOf = (...given: Parameters<typeof judge>) => statusOf(...given).findings?.code;
+  t.equal(codeOf([unfenced], { hasOptedOut: true }), 'opted_out');
+  t.equal(codeOf([node('n1')], { hasOptedOut: true }), undefined, 'some pods still have fences');
+  t.equal(codeOf([node('n2'), unfenced]), 'pods_unreported');
+  t.equal(codeOf([{ ...unfenced, isIdle: true }]), 'no_gossip');
+  t.equal(codeOf([]), 'no_fence');
+  t.equal(
+    messageOf(statusOf([node('n1'), SILENT]))?.split('no gateway is running').length,
+    2,
+    'a reason is given once',
+  );
+});

@@ -5,7 +5,7 @@ import t from 'tap';
 import { jsonPatch } from '../../../src/modes/sidecar/changes.ts';
 import { injectPod, uninjectPod } from '../../../src/modes/sidecar/inject.ts';
 import type { InjectionContext } from '../../../src/modes/sidecar/target.ts';
-import { lacks, matches } from '../../matches.ts';
+import { including, lacks, matches } from '../../matches.ts';
 import { PROPERTY } from '../../property.ts';
 import { APP, applyPatch, configOf, type Json, LABELS, member, OPTIONS } from './pods.ts';
 
@@ -230,4 +230,28 @@ t.test('a member that cannot have a sidecar is told why, and the way out', async
   ];
   for (const [pod, why, around] of cases)
     matches(t, injectPod(pod, OPTIONS, around), { kind: 'unfit', why }, why.source);
+});
+
+t.test('a pod in listen mode is told what its app must do, and how far its fence can advance', async (t) => {
+  const resultOf = (annotations: object) => injectPod(member({ 'app-port': '7947', ...annotations }), OPTIONS);
+  const mustBind = 'The app must bind port 7947 and advertise 7946';
+  matches(t, resultOf({}), { warnings: including(new RegExp(`cannot advance beyond accept. ${mustBind}`)) });
+  matches(t, resultOf({ sends: 'own' }), { warnings: including(new RegExp(`inbound gossip only. ${mustBind}`)) });
+  matches(t, resultOf({ 'app-port': '7947,7948' }), { why: /one per ring/ });
+});
+
+t.test('a pod with a hostPort is warned unless its allowlist has networks', async (t) => {
+  const containers = [{ ...APP, ports: [{ ...APP.ports[0], hostPort: 7946 }] }];
+  const isWarned = (annotations: object) =>
+    JSON.stringify(injectPod(member(annotations, { containers }), OPTIONS)).includes('has a hostPort');
+  t.strictSame([{ 'admit-dns': 'ring.test' }, { 'admit-cidrs': '10.0.0.0/8' }, {}].map(isWarned), [true, false, false]);
+});
+
+t.test('a pod without the member label is injected only if its namespace or the installation opts in', async (t) => {
+  const pod = member({}, {}, { 'app.kubernetes.io/instance': 'shop' });
+  const contexts: InjectionContext[] = [{}, { members: 'listing' }, { namespaceAnnotations: { inject: 'enabled' } }];
+  t.strictSame(
+    contexts.map((context) => injectPod(pod, OPTIONS, context).kind === 'patched'),
+    [false, true, true],
+  );
 });

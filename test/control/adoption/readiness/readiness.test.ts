@@ -37,6 +37,11 @@ function said(to: Stage, known: Situation) {
   return [step.readiness, ...step.against.map((one) => [one.code, one.cuts, objectionText(one)])];
 }
 
+/** The code of each objection to a step, and whether the step would cut that member off. */
+function objectionsTo(to: Stage, evidence: readonly Evidence[], change: Partial<Situation>): string[] {
+  return readiness(to, situation(evidence, change)).against.map(({ code, cuts }) => (cuts ? `${code} cuts` : code));
+}
+
 t.test('all that is known speaks for every step', async (t) => {
   const ring = [row(), row({ name: 'm-2', address: '10.0.0.2', probe: { packet: undefined, stream: LEG.answered } })];
   for (const stage of ['observe', 'accept', 'label'] as const) {
@@ -605,4 +610,58 @@ t.test('an objection says if its member does not match admit.names', async (t) =
   const { against } = readiness('accept', situation(rows, { stage: 'observe' }));
   const warned = against.filter(({ text }) => text.includes('admit.names, so it may be foreign'));
   t.strictSame([against.length, warned.map(({ name }) => name)], [2, ['other']]);
+});
+
+t.test('the fence of a peer counts only once it has chosen its stage', async (t) => {
+  const startingAt = (stage: Stage) => fenceAt(stage, { starting: true });
+  const unlabelled = { count: 1, sinceMs: NOW_MS - MINUTE_MS, lastMs: NOW_MS - MINUTE_MS };
+  const unprobed = probe(LEG.never);
+  const cases: [from: Stage, to: Stage, member: Partial<Evidence>, objections: string[]][] = [
+    ['accept', 'label', { fence: startingAt('observe') }, []],
+    ['accept', 'label', { fence: startingAt('observe'), probe: unprobed }, ['not_asked_yet']],
+    ['accept', 'label', { fence: fenceAt('observe'), probe: unprobed }, ['fence_behind cuts']],
+    ['label', 'enforce', { fence: startingAt('observe') }, ['fence_unknown']],
+    ['label', 'enforce', { fence: startingAt('label'), unlabelled, ownMs: 0 }, ['sends_unlabelled cuts']],
+    ['label', 'accept', { fence: startingAt('enforce') }, ['fence_unknown']],
+  ];
+  for (const [stage, to, member, objections] of cases)
+    t.strictSame(objectionsTo(to, [row(member)], { stage }), objections, JSON.stringify([to, member.fence]));
+});
+
+t.test('a problem of the app or the ring blocks only the step that it affects', async (t) => {
+  const own = { sends: 'own', takes: 'own', wire: 'own' } as const;
+  const any = { sends: 'none', takes: 'any', wire: 'none' } as const;
+  const behind = row({ fence: fenceAt('observe'), probe: probe(LEG.never) });
+  const unlabelled = { count: 1, sinceMs: NOW_MS, lastMs: NOW_MS };
+  const cases: [to: Stage, member: Evidence, known: Partial<Situation>, objections: string[]][] = [
+    ['accept', row(), { stage: 'observe', sealedWithoutKeys: true }, []],
+    ['label', row(), { sealedWithoutKeys: true }, ['sealed_without_keys']],
+    ['label', row(), { labelModes: { ...own, takes: 'none' } }, []],
+    ['label', behind, { labelModes: any }, ['not_asked_yet']],
+    ['label', behind, { labelModes: { ...own, takes: 'none' } }, ['not_asked_yet']],
+    ['label', row({ probe: probe({ ...LEG.answered, silentSinceMs: NOW_MS }) }), {}, ['drops_labelled cuts']],
+    ['label', row(), { stage: 'enforce', inspects: false }, []],
+    ['accept', row(), { stage: 'label', inspects: false }, ['members_unknown']],
+    ['accept', row({ unlabelled }), { stage: 'label', inspects: false, labelModes: own }, []],
+    ['accept', row(), { stage: 'label', labelModes: { ...own, appLabel: Uint8Array.of(1) } }, []],
+    ['observe', row({ fence: NO_FENCE }), { labelModes: any }, []],
+    ['observe', row({ fence: NO_FENCE }), {}, ['bare_labelled cuts']],
+    ['accept', row({ fence: NO_FENCE }), { stage: 'label', labelModes: any }, ['bare_labelled cuts']],
+  ];
+  for (const [to, member, known, objections] of cases)
+    t.strictSame(objectionsTo(to, [member], known), objections, JSON.stringify([to, known]));
+});
+
+t.test('the notes say when a foreign member is cut off', async (t) => {
+  const foreignLabel = Buffer.from('green');
+  const unlabelled = { count: 1, sinceMs: NOW_MS, lastMs: NOW_MS };
+  const noteOn = (to: Stage, member: Partial<Evidence>) =>
+    readiness(to, situation([row({ foreignLabel, unlabelled, ...member })], { stage: 'observe' })).notes;
+  matches(t, noteOn('accept', {}), [/allowed until the ring reaches the label stage/]);
+  for (const notes of [
+    noteOn('label', {}),
+    noteOn('accept', { admitted: false }),
+    noteOn('accept', { unlabelled: undefined }),
+  ])
+    matches(t, notes, [/advancing cuts it off/]);
 });
