@@ -25,7 +25,7 @@ export const LONG_PARTS: readonly LongPart[] = [
   { name: 'adoption', minutes: 20, prefixes: ['adoption-', 'encryption'] },
   { name: 'timers', minutes: 12, prefixes: ['consul-', 'ring-life', 'recycled'] },
   { name: 'frames', minutes: 20, prefixes: ['differential', 'arm64'] },
-  { name: 'kernels', minutes: 30, prefixes: ['kernels'] },
+  { name: 'kernels', minutes: 20, prefixes: ['kernels'] },
   OTHER,
 ];
 

@@ -22,14 +22,21 @@ const RULE_TESTS: readonly TestRun[] = [
   { name: "a pod's own addresses are recognized", file: 'test/netns/own-addresses.test.ts' },
 ];
 
-function runsOn({ removedModules = [] }: EmulatedMachine): TestRun[] {
+/**
+ * Only the rules for hosts use the modules in SOCKET_AND_FIB. So the reduced machines of these versions already test
+ * all other rules.
+ */
+const HOST_RULES_ONLY = ['5.10', '6.12'];
+
+function runsOn({ name, removedModules = [] }: EmulatedMachine): TestRun[] {
   // The test finds the missing modules by loading a rule for each. nft_fib is a library that no rule uses directly.
-  const missing = removedModules.filter((name) => name !== 'nft_fib').join(', ') || 'none';
+  const missing = removedModules.filter((module) => module !== 'nft_fib').join(', ') || 'none';
   const support = {
     name: 'kernel support',
     file: 'test/interop/kernel-support.test.ts',
     prints: [new RegExp(`^# missing modules: ${missing}$`, 'm')],
   };
+  if (HOST_RULES_ONLY.includes(name)) return [{ ...support, only: /^the ruleset for hosts/ }];
   return removedModules.includes('nft_tproxy') ? [support] : [support, ...RULE_TESTS];
 }
 
