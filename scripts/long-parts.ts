@@ -24,7 +24,7 @@ export const LONG_PARTS: readonly LongPart[] = [
   { name: 'load', minutes: 8, prefixes: ['flood', 'memberlist', 'starved'] },
   { name: 'adoption', minutes: 20, prefixes: ['adoption-', 'encryption'] },
   { name: 'timers', minutes: 12, prefixes: ['consul-', 'ring-life', 'recycled'] },
-  { name: 'frames', minutes: 20, prefixes: ['differential', 'arm64'] },
+  { name: 'frames', minutes: 7, prefixes: ['differential', 'arm64'] },
   { name: 'kernels', minutes: 20, prefixes: ['kernels'] },
   OTHER,
 ];

@@ -1,4 +1,4 @@
-/** Real members and the fence judge the same frames: a seeded sample of what test/long/differential.test.ts does with a million. */
+/** Real members and the fence judge the same frames: a seeded sample of what test/long/differential.test.ts does. */
 import t from 'tap';
 import { requireTools } from '../lab/tools.ts';
 import { compareWith } from './differential/differential.ts';
