@@ -17,7 +17,7 @@ export const LONG_PARTS: readonly LongPart[] = [
   { name: 'nodes-starts', minutes: 19, prefixes: ['nodes-reboot', 'nodes-late-label'] },
   { name: 'nodes-objects', minutes: 24, prefixes: ['nodes-ring-object', 'nodes-mixed'] },
   { name: 'nodes-away', minutes: 12, prefixes: ['nodes-gone', 'nodes-hold'] },
-  { name: 'nodes-idle', minutes: 20, prefixes: ['nodes-idle', 'nodes-reuse'] },
+  { name: 'nodes-reuse', minutes: 10, prefixes: ['nodes-reuse'] },
   { name: 'nodes-pilot', minutes: 22, prefixes: ['nodes-pilot', 'nodes-guide'] },
   { name: 'nodes-locked-down', minutes: 20, prefixes: ['nodes-locked-down'] },
   { name: 'nodes-other', minutes: 20, prefixes: ['nodes-'] },

@@ -9,9 +9,9 @@ import {
   portsOf,
   TEMPO,
 } from '../../../lab/chart-shapes.ts';
-import { type Cluster, type NodeNumber, type Pod, waitUntil } from './cluster.ts';
+import { type Cluster, type NodeNumber, waitUntil } from './cluster.ts';
 import { MEMBERS_IMAGE } from './member-images.ts';
-import { memberPods, NAMESPACE, type Ring, viewOf } from './rings.ts';
+import { memberPods, NAMESPACE, type Ring } from './rings.ts';
 
 export interface ChartRing extends Ring {
   readonly shape: ChartShape;
@@ -19,7 +19,7 @@ export interface ChartRing extends Ring {
 }
 
 /** Each node has gossiping pods and an idle one. */
-export const TEMPO_RING: ChartRing = {
+const TEMPO_RING: ChartRing = {
   name: 'tempo',
   app: 'dskit',
   isFenced: true,
@@ -28,7 +28,7 @@ export const TEMPO_RING: ChartRing = {
 };
 
 /** Node 2 has only idle pods, so its gateway sees no gossip of the ring. */
-export const LOKI_RING: ChartRing = {
+const LOKI_RING: ChartRing = {
   name: 'loki',
   app: 'dskit',
   isFenced: true,
@@ -52,23 +52,6 @@ export async function startChartRing(cluster: Cluster, ring: ChartRing): Promise
       return names.filter((name) => !ready.includes(name));
     });
   }
-}
-
-/** The first pod of a component. */
-export async function podOf(cluster: Cluster, ring: Ring, component: string): Promise<Pod> {
-  const name = `${ring.name}-${component}-0`;
-  const pod = (await memberPods(cluster)).find((one) => one.name === name);
-  if (pod === undefined) throw new Error(`${name} is not ready`);
-  return pod;
-}
-
-/** Makes an idle pod open its gossip port and join, and waits until it lists another member. */
-export async function startGossip(cluster: Cluster, ring: ChartRing, pod: Pod): Promise<void> {
-  const url = `http://${pod.address}:${ring.shape.httpPort}/gossip`;
-  await cluster.run('curl', '-fsS', '--noproxy', '*', '--max-time', '60', '-X', 'POST', url);
-  await waitUntil(`${pod.name} has joined`, async () =>
-    (await viewOf(cluster, ring, pod)).alive.length > 1 ? [] : ['it lists no other member'],
-  );
 }
 
 function serviceOf({ name, shape }: ChartRing): object {
