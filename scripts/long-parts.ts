@@ -15,7 +15,7 @@ export const LONG_PARTS: readonly LongPart[] = [
   { name: 'nodes-defaults', minutes: 19, prefixes: ['nodes-labels', 'nodes-tutorial', 'nodes-readme', 'nodes-days'] },
   { name: 'nodes-unfenced', minutes: 12, prefixes: ['nodes-neighbours', 'nodes-await-gateway'] },
   { name: 'nodes-starts', minutes: 19, prefixes: ['nodes-reboot', 'nodes-late-label'] },
-  { name: 'nodes-objects', minutes: 24, prefixes: ['nodes-ring-object', 'nodes-mixed'] },
+  { name: 'nodes-objects', minutes: 14, prefixes: ['nodes-ring-object', 'nodes-mixed'] },
   { name: 'nodes-away', minutes: 12, prefixes: ['nodes-gone', 'nodes-hold'] },
   { name: 'nodes-reuse', minutes: 10, prefixes: ['nodes-reuse'] },
   { name: 'nodes-pilot', minutes: 22, prefixes: ['nodes-pilot', 'nodes-guide'] },
