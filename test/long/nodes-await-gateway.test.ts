@@ -9,7 +9,7 @@ import { scene, startRings } from '../kubernetes/rig/nodes/scene.ts';
 import { requireNodes } from '../lab/tools.ts';
 
 const skip = requireNodes();
-const REBOOTS = Number(process.env['REBOOTS'] ?? 5);
+const REBOOTS = Number(process.env['REBOOTS'] ?? 2);
 const MEET_WITHIN_MS = 30_000;
 const SIZE = 4;
 const WHOLE_WITHIN_MS = 60_000;

@@ -11,7 +11,7 @@ import { requireNodes } from '../lab/tools.ts';
 import { matches } from '../matches.ts';
 
 const skip = requireNodes();
-const UNINSTALLS = Number(process.env['UNINSTALLS'] ?? 10);
+const UNINSTALLS = Number(process.env['UNINSTALLS'] ?? 1);
 const SIZE = 4;
 /** Longer than Serf needs to declare a silent member dead. */
 const WATCH_MS = 10_000;

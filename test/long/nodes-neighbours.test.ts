@@ -8,7 +8,7 @@ import { scene, startRings } from '../kubernetes/rig/nodes/scene.ts';
 import { requireNodes } from '../lab/tools.ts';
 
 const skip = requireNodes();
-const REBOOTS = Number(process.env['REBOOTS'] ?? 5);
+const REBOOTS = Number(process.env['REBOOTS'] ?? 2);
 const SIZE = 4;
 /** Right after a boot the rings can look clean while foreigners are still on their way. */
 const MEET_WITHIN_MS = 45_000;

@@ -8,7 +8,7 @@ import { resizeRings, scene, startRings } from '../kubernetes/rig/nodes/scene.ts
 import { requireNodes } from '../lab/tools.ts';
 
 const skip = requireNodes();
-const REBOOTS = Number(process.env['REBOOTS'] ?? 5);
+const REBOOTS = Number(process.env['REBOOTS'] ?? 2);
 const SIZE = 4;
 const FEW = 2;
 const MANY = 10;

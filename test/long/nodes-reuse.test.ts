@@ -33,8 +33,8 @@ import { scene, startRings } from '../kubernetes/rig/nodes/scene.ts';
 import { requireNodes } from '../lab/tools.ts';
 
 const SIZE = 3;
-/** For each of the two rings, and each kind of next owner. */
-const HANDOVERS = Number(process.env['HANDOVERS'] ?? 13);
+/** For each of the two rings, and each kind of next owner. Four handovers cover both fates on both nodes. */
+const HANDOVERS = Number(process.env['HANDOVERS'] ?? 4);
 /** Long enough for the app to send its join, and too short for the kubelet to report the address. */
 const SHORT_LIFE_MS = 300;
 /** Longer than a fence buffers an unknown peer's join, and than serf waits before it retries. */
