@@ -181,11 +181,12 @@ t.test('ringfence check', { skip }, async (t) => {
     const { image } = await gateways.loadVersion(t, cluster);
     const [repository, tag] = image.split(':');
     const printed = await cluster.run('sh', '-c', '"$0" check --json || true', join(installPackage(t), 'ringfence'));
-    const command = `${(JSON.parse(printed) as CheckReport).gateway.install} --set image.tag=${tag}`;
+    const values = gateways.set([`image.tag=${tag}`, ...gateways.QUICK_CLIMB]).join(' ');
+    const command = `${(JSON.parse(printed) as CheckReport).gateway.install} ${values}`;
     await cluster.run('env', '-C', '/', `IMAGE=${repository}`, 'sh', '-c', command);
     await waitFor(cluster, BARE, 'jsonpath={.status.fenced}=2');
     await setSpec(cluster, BARE, { stage: 'enforce' });
-    await waitFor(cluster, BARE, 'jsonpath={.status.stage}=enforce', 420_000);
+    await waitFor(cluster, BARE, 'jsonpath={.status.stage}=enforce');
     const { rings, gateway } = (await check(cluster, '--json')).report();
     matches(
       t,

@@ -139,16 +139,24 @@ export async function fences(cluster: Cluster): Promise<Status['fences']> {
   return ((await askGateways(cluster, '/api/v1/status')) as Status[]).flatMap((status) => status.fences);
 }
 
-/** Waits until every pod of the fenced rings has a fence at `stage`, and no other pod has one. */
-export function reachStage(cluster: Cluster, stage: Stage, rings: readonly Ring[] = FENCED): Promise<void> {
-  const problems = async () => {
-    const pods = (await memberPods(cluster)).filter(({ name }) => rings.some((ring) => isOfRing(ring, name)));
+/** Waits until every pod of the fenced rings has a fence at its ring's `stage`, and no other pod has one. */
+export function reachStage(
+  cluster: Cluster,
+  stage: Stage | ((ring: Ring) => Stage),
+  rings: readonly Ring[] = FENCED,
+): Promise<void> {
+  const podNameOf = ({ name }: { name: string }) => name.split('/').at(-1) ?? '';
+  const ringOf = (pod: string) => rings.find((ring) => isOfRing(ring, pod));
+  const stageOf = typeof stage === 'string' ? () => stage : stage;
+  return waitUntil('every fence is at its stage', async () => {
+    const pods = (await memberPods(cluster)).filter(({ name }) => ringOf(name) !== undefined);
     const found = await fences(cluster);
-    const names = (all: readonly { name: string }[]) => `${all.map(({ name }) => name.split('/').at(-1)).sort()}`;
+    const names = (all: readonly { name: string }[]) => `${all.map(podNameOf).sort()}`;
     if (names(found) !== names(pods)) return [`there are fences for ${names(found)}, not for ${names(pods)}`];
-    return found
-      .filter((fence) => fence.stage !== stage)
-      .map((fence) => `${fence.name} is at ${fence.stage}: ${JSON.stringify(fence.adoption)}`);
-  };
-  return waitUntil(`every fence is at ${stage}`, problems);
+    return found.flatMap((fence) => {
+      const wanted = stageOf(ringOf(podNameOf(fence)) as Ring);
+      if (fence.stage === wanted) return [];
+      return `${fence.name} is at ${fence.stage}, not at ${wanted}: ${JSON.stringify(fence.adoption)}`;
+    });
+  });
 }
