@@ -1,15 +1,14 @@
 /**
- * Runs one tier of tiers.ts: `test.ts TIER [TEXT...] [--list] [--part=NAME...]`.
+ * Runs one tier of tiers.ts: `test.ts TIER [TEXT...] [--list]`.
  *
- * TEXT selects the files whose path contains it, and `--part` a part of long-parts.ts. `--list` prints the selected
- * files instead of running them. Skipped tests are listed at the end. With CI=true they fail the run, except for those
- * on real Kubernetes nodes. The last line is `N passed, N failed`, counted in assertions.
+ * TEXT selects the files whose path contains it. `--list` prints the selected files instead of running them. Skipped
+ * tests are listed at the end. With CI=true they fail the run, except for those on real Kubernetes nodes. The last line
+ * is `N passed, N failed`, counted in assertions.
  */
 import { spawnSync } from 'node:child_process';
 import { readdirSync, rmSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { LAB_TOOLS, missingTools, NO_NODES, TOOLS } from '../test/lab/tools.ts';
-import { LONG_PARTS, type LongPart, longPartOf } from './long-parts.ts';
 import { type FileResult, runTests } from './run-tests.ts';
 import { onlyNodeOnPath, withCodeCache } from './test-environment.ts';
 import {
@@ -35,7 +34,10 @@ process.chdir(join(import.meta.dirname, '..'));
 const [tierName, ...args] = process.argv.slice(2);
 const tier = parseTier(tierName);
 const texts = args.filter((arg) => !arg.startsWith('--'));
-const longParts = args.filter((arg) => arg.startsWith('--') && arg !== '--list').map(parseLongPart);
+const unknownOption = args.find((arg) => arg.startsWith('--') && arg !== '--list');
+if (unknownOption !== undefined) {
+  exitWithUsage(`Unknown option ${unknownOption}. Use ${TIERS[tier].command} -- [TEXT] [--list]`);
+}
 const checksCoverage = tier === 'quick' && texts.length === 0;
 
 const matchingFiles = readdirSync('test', { recursive: true, encoding: 'utf8' })
@@ -43,9 +45,7 @@ const matchingFiles = readdirSync('test', { recursive: true, encoding: 'utf8' })
   .map((name) => `test/${name}`)
   .filter((file) => texts.length === 0 || texts.some((text) => file.includes(text)))
   .sort();
-const files = matchingFiles
-  .filter((file) => groupOf(file).tier === tier)
-  .filter((file) => longParts.length === 0 || longParts.includes(longPartOf(file)));
+const files = matchingFiles.filter((file) => groupOf(file).tier === tier);
 
 if (args.includes('--list')) list();
 else await run();
@@ -55,23 +55,13 @@ function parseTier(name = ''): TierName {
   return exitWithUsage(`The first argument must be a tier: ${Object.keys(TIERS).join(', ')}`);
 }
 
-function parseLongPart(flag: string): LongPart {
-  if (!flag.startsWith('--part'))
-    exitWithUsage(`Unknown option ${flag}. Use ${TIERS[tier].command} -- [TEXT] [--list]`);
-  const part = LONG_PARTS.find(({ name }) => flag === `--part=${name}`);
-  if (tier === 'long' && part !== undefined) return part;
-  const names = LONG_PARTS.map(({ name }) => name).join(', ');
-  return exitWithUsage(`Use npm run ci:long -- --part=NAME, with one of: ${names}`);
-}
-
 function exitWithUsage(message: string): never {
   console.error(message);
   process.exit(64);
 }
 
 function list(): void {
-  const lines = files.map((file) => (tier === 'long' ? `${longPartOf(file).name} ${file}` : file));
-  for (const line of lines.sort()) console.log(line);
+  for (const file of files) console.log(file);
   mentionOtherTiers();
 }
 
@@ -105,8 +95,7 @@ async function run(): Promise<void> {
 function introduce(): void {
   console.log(`Node.js ${process.versions.node}, ${tier} tier: ${files.length} files`);
   if (texts.length > 0) return;
-  const minutes = longParts.length > 0 ? longParts.reduce((sum, part) => sum + part.minutes, 0) : TIERS[tier].minutes;
-  console.log(`This takes about ${minutes} minutes on two cores.`);
+  console.log(`This takes about ${TIERS[tier].minutes} minutes on two cores.`);
   if (tier === 'quick') return;
   console.log('The first run takes longer, because Go builds the programs that the tests use.');
   for (const tool of missingTools(LAB_TOOLS)) console.log(`MISSING ${tool}: skipping the tests of ${TOOLS[tool].for}`);

@@ -1,6 +1,5 @@
 /** Which test files belong to which tier, and how they run. A file's path decides both. */
 import { availableParallelism } from 'node:os';
-import { LONG_PARTS } from './long-parts.ts';
 
 export interface Tier {
   readonly command: string;
@@ -12,7 +11,7 @@ export const TIERS = {
   quick: { command: 'npm test', minutes: 2 },
   system: { command: 'npm run test:system', minutes: 10 },
   kubernetes: { command: 'npm run test:kubernetes', minutes: 20 },
-  long: { command: 'npm run ci:long', minutes: LONG_PARTS.reduce((sum, part) => sum + part.minutes, 0) },
+  long: { command: 'npm run ci:long', minutes: 120 },
   soak: { command: 'npm run soak', minutes: 140 },
 } as const satisfies Record<string, Tier>;
 
@@ -82,7 +81,7 @@ export const GROUPS: readonly Group[] = [
     tier: 'long',
     title: 'long tests with real members',
     paths: /^test\/long\//,
-    jobs: 3,
+    jobs: 4,
     timeoutMinutes: 60,
   },
   {
@@ -107,6 +106,10 @@ export const HEAVY = /^test\/(long\/(adoption-|encryption\.)|kubernetes\/rig\/(r
 const STARTS_FIRST = [
   'test/interop/verdicts.',
   'test/kubernetes/rig/tenants.',
+  'test/long/consul-systemd.',
+  'test/long/hold.',
+  'test/long/kernels.',
+  'test/long/recycled.',
   'test/netns/gateway-proof.',
   'test/netns/hold.',
   'test/netns/mesh.',
