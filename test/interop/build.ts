@@ -104,11 +104,6 @@ export function buildOracle(release: OracleRelease): Promise<string> {
   return buildProgram({ name: `oracle-${release}`, sources: ['differential'], module, tags: isDskit ? ['dskit'] : [] });
 }
 
-/** The path of the built benchmark of memberlist's decoding (test/bench/decode/main.go). */
-export function buildDecodeBench(): Promise<string> {
-  return buildProgram({ name: 'decode-bench', sources: ['../bench/decode'], module: 'dskit', tags: [] });
-}
-
 async function buildProgram(program: Program): Promise<string> {
   const files = [
     ...program.sources.flatMap((dir) => readdirSync(join(here, dir)).map((name) => join(here, dir, name))),
