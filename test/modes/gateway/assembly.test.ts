@@ -40,7 +40,8 @@ async function startGateway(t: Test, change: Partial<MockNode> = {}, stateFile?:
 
 t.test('a gateway fences its pods and leads. When it stops, it releases everything but the rules', async (t) => {
   const { pod, node, lines, assembly, state, stop } = await startGateway(t);
-  matches(t, assembly.rings.fences, [{ config: { cluster: 'tempo.default' } }]);
+  const config = { cluster: 'tempo.default', stage: undefined, goal: 'accept' };
+  matches(t, assembly.rings.fences, [{ config }], 'the leader moves the fence to the configured stage');
   matches(t, lines, including(/guards default\/tempo-ingester-0/));
   t.strictSame([node.hasRules, node.leaseHolder, node.running.size], [true, 'gateway', 4]);
   t.strictSame(await state.gatewayNotReady(), []);

@@ -266,3 +266,24 @@ t.test('a Role is written for the namespace and the account of its workload', as
     subjects: [{ name: 'old' }],
   });
 });
+
+t.test("a Service counts if it is in the members' namespace and offers their gossip port", async (t) => {
+  const first = workload(member(), 'Deployment', { name: 'a', namespace: 'traces' });
+  for (const one of [
+    service({}, { namespace: 'traces' }),
+    service({ ports: [] }),
+    service({ ports: [{ port: 1, targetPort: 'http-memberlist' }] }),
+  ])
+    matches(t, admitOf([first, one]), { dns: ['ring.traces.svc'] });
+  const spread = ['traces', 'logs'].map((namespace) =>
+    workload(member({ cluster: 'shared' }), 'Deployment', { name: 'a', namespace }),
+  );
+  matches(t, admitOf([...spread, service()]), { dns: { length: 0 } }, 'no Service spans namespaces');
+});
+
+t.test('a second run keeps the image of the first, unless another is requested', async (t) => {
+  const { text } = rewrite([workload(), service()]);
+  const imageWith = (isDefaultImage: boolean) =>
+    podOf(objectsOf(rewrite(text, { image: 'other:2', isDefaultImage }).text)[0]).spec.initContainers[0].image;
+  t.strictSame([imageWith(true), imageWith(false)], ['registry.example/ringfence:1', 'other:2']);
+});

@@ -1,11 +1,15 @@
 import fc from 'fast-check';
 import t from 'tap';
 import { stringify } from 'yaml';
+import {
+  DOCUMENT_MAX_CHARACTERS,
+  DOCUMENTS_MAX,
+  readManifests,
+} from '../../../src/modes/sidecar/manifests/documents.ts';
 import { applySplices, insertion, removal } from '../../../src/modes/sidecar/manifests/source.ts';
 import { containing, matches, throws } from '../../matches.ts';
 import { PROPERTY } from '../../property.ts';
 import { member, objectsOf, rewrite, workload } from './pods.ts';
-
 import { checkRoundTrip, ROUND_TRIP } from './round-trip.ts';
 
 t.test('a small sample of kinds and notations', async (t) => {
@@ -84,3 +88,38 @@ t.test(
     t.equal(applySplices('abcdef', edits), '^a<>de!f');
   },
 );
+
+t.test("new blocks copy the file's indentation of mappings and of lists", async (t) => {
+  for (const style of [
+    { indent: 2, indentSeq: false },
+    { indent: 2, indentSeq: true },
+    { indent: 4, indentSeq: true },
+  ]) {
+    const input = stringify(workload(member({}, { volumes: [] }), 'Pod'), style);
+    const { text } = rewrite(`first: {a: [b]}\n${input}`);
+    const pad = ' '.repeat(style.indent);
+    const dash = `${pad}${style.indentSeq ? pad : ''}- `;
+    matches(t, text, containing(`\n${pad}annotations:\n${pad}${pad}ringfence.dev/`));
+    matches(t, text, containing(`\n${pad}initContainers:\n${dash}name: ringfence-rules\n`));
+    matches(t, text, containing(`\n${dash}name: ringfence-config\n`));
+  }
+});
+
+t.test('JSON stays as compact or as indented as it was', async (t) => {
+  for (const indent of [0, 2, 4]) {
+    const { text } = rewrite(JSON.stringify(workload(member({ 'admit-dns': 'ring.test' })), null, indent));
+    const lines = (json: string) => json.split('\n').map((line) => line.search(/\S/));
+    t.strictSame(lines(text.trimEnd()), lines(JSON.stringify(JSON.parse(text), null, indent)));
+  }
+});
+
+t.test('braces in JSON strings do not split a document, and oversized input is refused', async (t) => {
+  const values = readManifests('{"a":"}{"}{"b":"{"}', 'in').map(({ value }) => value);
+  t.strictSame(values, [{ a: '}{' }, { b: '{' }]);
+  for (const [text, message] of [
+    ['---\n'.repeat(DOCUMENTS_MAX + 1), /more than \d+ documents/],
+    [`{"a":1}${'{}'.repeat(DOCUMENTS_MAX)}`, /more than \d+ documents/],
+    ['#'.repeat(DOCUMENT_MAX_CHARACTERS + 1), /split the List/],
+  ] as const)
+    throws(t, () => readManifests(text, 'in'), { message });
+});

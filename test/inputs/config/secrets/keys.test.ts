@@ -281,3 +281,10 @@ t.test('without files there are no keys', async (t) => {
   t.equal(keys.problem(), undefined);
   keys.stop();
 });
+
+t.test('a key file is read as raw bytes only if it is not text', async (t) => {
+  const highBytes = new Uint8Array(16).fill(0xff);
+  t.strictSame(parseKeyFile(highBytes), [[highBytes]]);
+  matches(t, parseKeyFile(Buffer.alloc(17, 1)), /it is not text/);
+  t.type(parseKeyFile(Buffer.from('z'.repeat(33))), 'string', 'base64 never has this length');
+});
