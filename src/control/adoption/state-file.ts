@@ -18,7 +18,7 @@ import { readPodRef } from '../../core/policy/allowances.ts';
 import type { LearnedLabel } from '../../core/policy/learned-label.ts';
 import { LABEL_MODES, STAGES, type Stage } from '../../core/policy/stage.ts';
 import { hexOf } from '../../core/protocol/codec/text.ts';
-import { readSmallFile } from '../../inputs/config/secrets/watched-files.ts';
+import { readSmallFile } from '../../inputs/config/secrets/small-files.ts';
 import { type ManualStep, STEP_KINDS } from './manual-step.ts';
 import type { RememberedAddress } from './readiness/remembered.ts';
 

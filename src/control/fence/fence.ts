@@ -186,7 +186,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState {
       () => path.payloadRulesChanged(),
       () => void this.#tick(),
     );
-    tls.start();
+    tls.start(env.clock);
   }
 
   get config(): FenceConfig {

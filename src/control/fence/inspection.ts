@@ -141,7 +141,7 @@ export function composeInspection(options: InspectionOptions): FenceInspection {
     peerWithFittingKey: () => inspected?.fit.fittingPeer(clock.now()),
     start(onChange, onFindings) {
       quarantine.sync();
-      keys.start(() => {
+      keys.start(clock, () => {
         inspected?.fit.keysChanged();
         onChange();
       });

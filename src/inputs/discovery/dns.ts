@@ -10,7 +10,7 @@ import { isIP } from 'node:net';
 import type { Clock } from '../../base/process/clock.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import { DEFAULT_LOOKUP_TIMES, type LookupTimes } from '../config/lookup-times.ts';
-import { readSmallFile } from '../config/secrets/watched-files.ts';
+import { readSmallFile } from '../config/secrets/small-files.ts';
 import { parseDnsName } from '../config/units.ts';
 import { type ListedEndpoint, PortListing } from './listed-ports.ts';
 import type { SourceAnswer } from './resolver.ts';

@@ -7,7 +7,7 @@
 import { rm } from 'node:fs/promises';
 import type { Clock } from '../../base/process/clock.ts';
 import { replaceFile } from '../../control/adoption/state-file.ts';
-import { readSmallFile } from '../../inputs/config/secrets/watched-files.ts';
+import { readSmallFile } from '../../inputs/config/secrets/small-files.ts';
 import type { EndpointSlice, PodAddresses } from '../../inputs/kubernetes/endpoint-watch.ts';
 import { fieldsOf, type Pod, textsOf } from '../../inputs/kubernetes/pod.ts';
 import type { Service } from '../../inputs/kubernetes/service-watch.ts';

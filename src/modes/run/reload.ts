@@ -1,6 +1,6 @@
 /** Reloads the configuration file while the fences run, on SIGHUP and whenever its content changes. */
 
-import { type Clock, every } from '../../base/process/clock.ts';
+import type { Clock } from '../../base/process/clock.ts';
 import { oneLine } from '../../base/process/exit.ts';
 import type { Fence } from '../../control/fence/fence.ts';
 import { reconfigureAll } from '../../control/fence/reconfigure.ts';
@@ -8,7 +8,7 @@ import type { Log } from '../../control/telemetry/log/log.ts';
 import { ConfigError, parseConfig, readConfigText } from '../../inputs/config/load.ts';
 import { createReload, type Reload, type ReloadResult } from '../../inputs/config/reload.ts';
 import type { Config } from '../../inputs/config/resolve.ts';
-import { openWatchedFiles, WATCH_INTERVAL_MS, type WatchedFiles } from '../../inputs/config/secrets/watched-files.ts';
+import { openWatchedFiles, type WatchedFiles } from '../../inputs/config/secrets/watched-files.ts';
 import { withLabelOf } from './sidecar-labels.ts';
 
 export interface ConfigWatch {
@@ -48,7 +48,6 @@ export async function watchConfig(options: ConfigWatchOptions): Promise<ConfigWa
     onResult: (result) => logResult(result, log),
   });
   const watched = await watchText(options, reload);
-  let stopPolling: (() => void) | undefined;
   const onSignal = () => {
     log.info({ signal: 'SIGHUP' }, 'SIGHUP: reloading the configuration');
     const text = readText(file);
@@ -59,11 +58,11 @@ export async function watchConfig(options: ConfigWatchOptions): Promise<ConfigWa
     last: reload.last,
     start() {
       process.on('SIGHUP', onSignal);
-      stopPolling ??= every(clock, WATCH_INTERVAL_MS, () => void watched.check());
+      watched.start(clock);
     },
     stop() {
       process.off('SIGHUP', onSignal);
-      stopPolling?.();
+      watched.stop();
       reload.stop();
     },
   };

@@ -65,7 +65,7 @@ export async function startWebhook(options: WebhookOptions): Promise<Webhook> {
   let isDraining = false;
   const routes = adminRoutes(createWebhookMetrics(state), () => (isDraining ? 'stopping' : whyNotSynced(namespaces)));
   const admin = await startListener({ name: 'the admin API', address: options.adminAddress, routes });
-  certificates.start();
+  certificates.start(SYSTEM_CLOCK);
   namespaces.start();
   return {
     address: reviews.address,

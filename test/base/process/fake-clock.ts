@@ -1,5 +1,5 @@
 /** A clock that moves when a test says so; promises settle between its steps. */
-import type { Clock } from '../../../src/base/process/clock.ts';
+import { type Clock, SYSTEM_CLOCK } from '../../../src/base/process/clock.ts';
 
 export interface FakeClock extends Clock {
   /** Moves on by `ms`, and makes every call that falls due on the way, in order. */
@@ -15,16 +15,8 @@ export async function settle(): Promise<void> {
   for (let i = 0; i < 20; i++) await Promise.resolve();
 }
 
-/** What `begin` gives; the intervals that it sets come every few milliseconds, whatever it asks for. */
-export function hurried<T>(begin: () => T): T {
-  const { setInterval } = globalThis;
-  globalThis.setInterval = ((act: () => void) => setInterval(act, 10)) as typeof setInterval;
-  try {
-    return begin();
-  } finally {
-    globalThis.setInterval = setInterval;
-  }
-}
+/** The real clock, except that every timer fires after a few milliseconds. */
+export const FAST_TIMERS: Clock = { ...SYSTEM_CLOCK, after: (_, act) => SYSTEM_CLOCK.after(10, act) };
 
 /** A clock whose process started while the machine's time was wrong by `errorMs`. NTP has set the time to `wallMs` since. */
 export function createCorrectedClock(wallMs: number, errorMs: number): FakeClock {

@@ -1,6 +1,6 @@
 import t from 'tap';
 import { replaceFile } from '../../../src/control/adoption/state-file.ts';
-import { readSmallFile } from '../../../src/inputs/config/secrets/watched-files.ts';
+import { readSmallFile } from '../../../src/inputs/config/secrets/small-files.ts';
 import { STATE_DIRECTORY } from './disk.ts';
 import { SimulatedProcess } from './process.ts';
 import { World } from './world.ts';

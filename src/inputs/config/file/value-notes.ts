@@ -1,7 +1,7 @@
 /** Warns about values that the schema accepts, but that may not mean what their author intended. */
 import type { Note } from '../notes.ts';
 import type { Path } from '../problem.ts';
-import { PASTED_KEY } from '../secrets/watched-files.ts';
+import { PASTED_KEY } from '../secrets/small-files.ts';
 import { templateAdvice } from './advice.ts';
 import { isEndpoint, valueAt } from './fields.ts';
 import { suspectLabel, suspicionText } from './suspicious-label.ts';

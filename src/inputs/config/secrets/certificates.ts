@@ -6,7 +6,8 @@ import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
 import { createSecureContext, type SecureContext } from 'node:tls';
 import type { Fault, StreamSettings } from '../../../proxy/contract.ts';
 import type { FenceConfig } from '../resolve.ts';
-import { type LastGoodFiles, loadFiles, openWatchedFiles, sameContents, type WatchedFiles } from './watched-files.ts';
+import { loadFiles, sameContents } from './small-files.ts';
+import { type LastGoodFiles, openWatchedFiles, type WatchedFiles } from './watched-files.ts';
 
 /**
  * The size limit of a certificate file. A chain with a few intermediate certificates takes a few KiB, and a bundle of

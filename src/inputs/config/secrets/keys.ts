@@ -1,10 +1,12 @@
 /** A fence's gossip keys, reloaded when their files change. No log line or error from here contains key material. */
+import type { Clock } from '../../../base/process/clock.ts';
 import { createKeyring, type Keyring } from '../../../core/protocol/encryption.ts';
 import { sameBytes } from '../../../core/protocol/label.ts';
 import { KEYRING_KEYS_MAX } from '../../../core/protocol/limits.ts';
 import type { Fault } from '../../../proxy/contract.ts';
 import { type KeyReadings, parseKeyFile } from './key-file.ts';
-import { type LastGoodFiles, loadFiles, openWatchedFiles, sameContents, type WatchedFiles } from './watched-files.ts';
+import { loadFiles, sameContents } from './small-files.ts';
+import { type LastGoodFiles, openWatchedFiles, type WatchedFiles } from './watched-files.ts';
 
 /** The size limit of a key file. It is far more than a full keyring in base64 with a comment for each key. */
 const KEY_FILE_MAX_BYTES = 64 * 1024;
@@ -25,7 +27,7 @@ export interface GossipKeys extends Pick<WatchedFiles<unknown>, 'problem' | 'che
    */
   confirm(position: number): { readonly keyring: Keyring; readonly key: number } | undefined;
   /** Starts watching the files. */
-  start(onChange: () => void): void;
+  start(clock: Clock, onChange: () => void): void;
 }
 
 const NO_KEYS: GossipKeys = {
@@ -92,9 +94,9 @@ export async function openGossipKeys(
       use(left);
       return { keyring, key: left.findIndex((other) => sameBytes(key, other)) };
     },
-    start(onChange) {
+    start(clock, onChange) {
       changed = onChange;
-      start();
+      start(clock);
     },
   };
 }

@@ -6,7 +6,7 @@ import type { Test } from 'tap';
 import t from 'tap';
 import { type FenceTls, openCertificates } from '../../../../src/inputs/config/secrets/certificates.ts';
 import type { Fault, StreamSettings } from '../../../../src/proxy/contract.ts';
-import { createCorrectedClock, hurried } from '../../../base/process/fake-clock.ts';
+import { createCorrectedClock, FAST_TIMERS } from '../../../base/process/fake-clock.ts';
 import { configOf } from '../../../control/fence/config-kit.ts';
 import { createFence } from '../../../control/fence/fence-kit.ts';
 import { createAuthority } from '../../../lab/certificates.ts';
@@ -131,10 +131,8 @@ t.test('looks by itself, and follows a symlink that is swapped', async (t) => {
   const streams = {} as StreamSettings;
   const files = await openCertificates({ streams, tls }, Date.now, ({ code }) => codes.push(code));
   t.teardown(() => files.stop());
-  hurried(() => {
-    files.start();
-    files.start();
-  });
+  files.start(FAST_TIMERS);
+  files.start(FAST_TIMERS);
   for (const kind of ['crt', 'key'] as const) {
     symlinkSync(kind === 'crt' ? second.certFile : second.keyFile, `${link}.${kind}.new`);
     renameSync(`${link}.${kind}.new`, `${link}.${kind}`);

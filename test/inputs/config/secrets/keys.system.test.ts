@@ -3,7 +3,7 @@ import { execFileSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { readSmallFile } from '../../../../src/inputs/config/secrets/watched-files.ts';
+import { readSmallFile } from '../../../../src/inputs/config/secrets/small-files.ts';
 import { freePort, ringfence } from '../../../commands/cli/fence-process.ts';
 import { containing, lacks, matches, rejects } from '../../../matches.ts';
 

@@ -7,9 +7,9 @@ import { openSealedPacket, sealPacket } from '../../../../src/core/protocol/encr
 import { KEYRING_KEYS_MAX } from '../../../../src/core/protocol/limits.ts';
 import { parseKeyFile } from '../../../../src/inputs/config/secrets/key-file.ts';
 import { type GossipKeys, openGossipKeys } from '../../../../src/inputs/config/secrets/keys.ts';
-import { readSmallFile } from '../../../../src/inputs/config/secrets/watched-files.ts';
+import { readSmallFile } from '../../../../src/inputs/config/secrets/small-files.ts';
 import type { Fault } from '../../../../src/proxy/contract.ts';
-import { hurried } from '../../../base/process/fake-clock.ts';
+import { FAST_TIMERS } from '../../../base/process/fake-clock.ts';
 import { eventually } from '../../../commands/cli/fence-process.ts';
 import { lacks, matches, rejects } from '../../../matches.ts';
 import { until } from '../../../proxy/sockets.ts';
@@ -125,10 +125,8 @@ t.test('files on a disk: rewritten, replaced by a symlink, and what is no file',
   await keys.check();
   t.strictSame(keys.bytes(), [key(2)]);
   writeFileSync(at('gossip'), base64(3));
-  hurried(() => {
-    keys.start(() => {});
-    keys.start(() => {});
-  });
+  keys.start(FAST_TIMERS, () => {});
+  keys.start(FAST_TIMERS, () => {});
   await until('it looks by itself', () => keys.bytes()[0]?.[0] === 3);
   t.strictSame(keys.bytes(), [key(3)]);
   lacks(t, inspect(keys, { depth: 9, showHidden: true }), /\b3, 3\b|Awj|Aw==/, 'and shows no key');
@@ -189,7 +187,7 @@ t.test('every reading of a key is tried, and the one that the app uses is kept',
   for (const [position, reading] of readings.entries()) {
     const { keys, write, settle } = await watch(t, { a: `${text}\n` });
     let changes = 0;
-    keys.start(() => changes++);
+    keys.start(FAST_TIMERS, () => changes++);
     keys.stop();
     t.strictSame([keys.count(), keys.bytes()], [1, readings]);
     t.equal(keys.confirm(position)?.key, 0, 'its place in the new keyring');
@@ -251,7 +249,7 @@ t.test('a fence takes up new keys, and keeps the last good ones', async (t) => {
   let changes = 0;
   const keys = await openGossipKeys([file], (fault) => faults.push(fault));
   t.teardown(() => keys.stop());
-  hurried(() => keys.start(() => changes++));
+  keys.start(FAST_TIMERS, () => changes++);
   const first = keys.keyring();
   const sealed = sealPacket(first as NonNullable<typeof first>, Buffer.from('gossip'), NONE, 1, 0);
   t.equal(keys.count(), 1);
@@ -275,7 +273,7 @@ t.test('a fence takes up new keys, and keeps the last good ones', async (t) => {
 
 t.test('without files there are no keys', async (t) => {
   const keys = await openGossipKeys([], () => t.fail('nothing to say'));
-  keys.start(() => undefined);
+  keys.start(FAST_TIMERS, () => undefined);
   t.equal(keys.keyring(), undefined);
   t.strictSame(keys.bytes(), []);
   t.equal(keys.problem(), undefined);

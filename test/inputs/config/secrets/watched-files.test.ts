@@ -1,9 +1,6 @@
 import t from 'tap';
-import {
-  type LastGoodFiles,
-  openWatchedFiles,
-  readSmallFile,
-} from '../../../../src/inputs/config/secrets/watched-files.ts';
+import { readSmallFile } from '../../../../src/inputs/config/secrets/small-files.ts';
+import { type LastGoodFiles, openWatchedFiles } from '../../../../src/inputs/config/secrets/watched-files.ts';
 import { rejects } from '../../../matches.ts';
 import { requireLinux } from '../../../platform.ts';
 
