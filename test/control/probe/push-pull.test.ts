@@ -26,7 +26,7 @@ function optionsOf(clock: PushPullOptions['clock'], keyring?: typeof KEYS): Push
     label: LABEL,
     labelMode: 'own',
     seal: keyring && { keyring, aad: LABEL },
-    limits: { userStateBytes: 1_024, decompressedBytes: 1_024 },
+    limits: { userStateBytes: 2 ** 24, decompressedBytes: 1_024 },
   };
 }
 
@@ -66,6 +66,7 @@ t.test("a dskit member's hash ring instances count only if all of them can be re
   for (const [name, userState, expected] of [
     ['two rings', encodeKvRun([ring, ...ignored, ringPair('ingester-2')]), ['ingester-1', 'ingester-2']],
     ['a malformed ring', encodeKvRun([ring, broken, ring]), undefined],
+    ['too many instances', Buffer.concat(Array(50_001).fill(encodeKvRun([ring]))), undefined],
     ['a truncated state', encodeKvRun([ring, ring]).subarray(0, -1), undefined],
   ] as const) {
     const port = await tcp(

@@ -67,6 +67,19 @@ t.test('the life of a pod', async (t) => {
   t.strictSame([...fences], []);
 });
 
+t.test("a running fence's rules follow a member that joins with another gossip port", async (t) => {
+  const { after, world, spaces } = setUp(t);
+  spaces.set('ns-a', '10.0.0.1');
+  const local = pod('a', '10.0.0.1');
+  await after(() => {
+    world.pods = [local];
+  });
+  await after(() => {
+    world.pods = [local, pod('far', '10.0.0.3', { node: 'node-2', annotations: { port: '7950' } })];
+  });
+  t.strictSame(world.ringPorts.get('ns-a'), [7946, 7950]);
+});
+
 t.test('a new pod gets its fence before the API server has its address', async (t) => {
   const { after, world, spaces } = setUp(t);
   spaces.set('ns-a', '10.0.0.1');

@@ -52,6 +52,8 @@ export function setUp(t: Test, written = '', kept = new AppNamings(), isCoordina
     context: undefined as GuardStartContext | undefined,
     /** Why the rules of each open guard block gossip. */
     blockingError: undefined as StartError | undefined,
+    /** The gossip ports of each guard's rings at its last update of the rules, by the file of its namespace. */
+    ringPorts: new Map<string, number[]>(),
     isPortTaken: false,
     isClusterCurrent: true,
     /** Responds to a request for a pod by name, with the API objects that have the name. */
@@ -107,6 +109,7 @@ export function setUp(t: Test, written = '', kept = new AppNamings(), isCoordina
       return {
         ...fakeGuard(file, isPortTaken ? [] : fences, done, podLists, world.stage),
         interceptedPorts: isPortTaken ? [7946] : undefined,
+        updateRules: async () => void world.ringPorts.set(file, [...context.listedPorts().byRing.values()].flat()),
         blockingError: () => world.blockingError,
         isOutdated: () => world.isPortTaken !== isPortTaken,
       };
@@ -142,7 +145,7 @@ function fakeGuard(
   done: string[],
   podLists: PodLists,
   stage: Stage,
-): Omit<Guard, 'isOutdated' | 'blockingError'> {
+): Omit<Guard, 'isOutdated' | 'blockingError' | 'updateRules'> {
   const watches = configs.map(({ name, cluster }) => podLists.of(cluster).watch(() => done.push(`refresh ${name}`)));
   const end = (how: string) => async () => {
     for (const watch of watches) watch.stop();
@@ -159,7 +162,6 @@ function fakeGuard(
           adoption: { machine: machineAt(stage).machine, unusedPort: { isUnused: () => false } },
         }) as unknown as Fence,
     ),
-    updateRules: async () => {},
     stop: end('leave'),
     removeRulesAndStop: end('remove'),
   };
