@@ -9,8 +9,8 @@ export interface Tier {
 
 export const TIERS = {
   quick: { command: 'npm test', minutes: 2 },
-  system: { command: 'npm run test:system', minutes: 10 },
-  kubernetes: { command: 'npm run test:kubernetes', minutes: 20 },
+  system: { command: 'npm run test:system', minutes: 15 },
+  kubernetes: { command: 'npm run test:kubernetes', minutes: 15 },
   long: { command: 'npm run ci:long', minutes: 120 },
   soak: { command: 'npm run soak', minutes: 140 },
 } as const satisfies Record<string, Tier>;

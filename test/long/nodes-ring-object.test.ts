@@ -6,7 +6,6 @@
 import t, { type Test } from 'tap';
 import type { AdoptionFence } from '../../src/control/api/adoption.ts';
 import type { Stage } from '../../src/core/policy/stage.ts';
-
 import { type Cluster, type Pod, sleep, startCluster, waitUntil } from '../kubernetes/rig/nodes/cluster.ts';
 import * as gateways from '../kubernetes/rig/nodes/gateways.ts';
 import { ringName, setSpec, statusOf, waitFor } from '../kubernetes/rig/nodes/ring-objects.ts';
