@@ -1,4 +1,4 @@
-/** Scenes about stages and membership. */
+/** The main scenes about stages and membership. scenes.system.test.ts has the others. */
 import t from 'tap';
 import { matches } from '../matches.ts';
 import { playScene } from './play.ts';
@@ -14,35 +14,9 @@ const SCENES: Readonly<Record<string, string>> = {
   'a new pod does not follow a step down that was just withdrawn': `
     command logs observe fleet 1 forced;
     command logs accept fleet 1 checked then scale logs 4 then expect logs enforce`,
-  'a gateway that missed the emergency command follows it, although the other one has restarted': `
-    lose-image 2 then command logs observe fleet 1 forced then lose-gateway 1 killed;
-    expect logs observe`,
-  'a slow command does not undo the emergency command that has overtaken it': `
-    lose-gateway 2 frozen,
-    wait 15 then command logs accept fleet 1 forced,
-    wait 15 then wait 1 then wait 1 then command logs observe fleet 1 forced;
-    expect logs observe`,
   'the emergency command outlives the pods that took it': `
     command logs observe fleet 1 forced then restart logs;
     expect logs observe`,
-  'the emergency command outlives the replacement of its pods and of the only gateway that knows it': `
-    scale agents 1;
-    command agents observe fleet 1 forced then lose-gateway 1 deleted, scale agents 0;
-    scale agents 3 then expect agents observe`,
-  'a step up outlives the pods that took it': `
-    stage-all label;
-    command agents enforce fleet 2 checked then scale agents 0 then expect agents enforce`,
-  'the emergency command outlives a moment in which only an annotated pod runs': `
-    scale logs 2 then wait 15;
-    command logs accept fleet 1 forced then annotate-pod logs label then wait 5 then recycle logs 1 quiet then wait 60`,
-  'the emergency command outlives an annotation that has raised the only gossiping pod, and an idle pod with it': `
-    scale traces 1 then wait 60;
-    command traces observe fleet 1 forced then wait 15 then annotate-pod traces accept then wait 60;
-    annotate-pod traces none then wait 60 then expect traces accept;
-    command traces label fleet 1 checked then expect traces enforce`,
-  'a step down at one gateway outlives a fleet command that raises only another fence to that stage': `
-    command agents label gateway 1 forced then command agents accept gateway 2 forced then wait 60;
-    command agents label fleet 1 checked then wait 60 then wait 60 then expect agents label`,
   'a ring returns to the stage of a step down after a lower spec': `
     command logs accept fleet 1 forced then stage logs observe spec then expect logs observe;
     stage logs auto spec then expect logs accept`,
@@ -55,10 +29,6 @@ const SCENES: Readonly<Record<string, string>> = {
   'a member that joined at label without a fence, and was declared dead, is back once it has one': `
     stage agents label spec;
     recycle agents 0 plain, lose-gateway 1 frozen`,
-  "a ring's first fleet command raises a new pod, although a gateway has not reported that it took the command": `
-    stage traces observe namespace;
-    lower traces label gateway then command traces label fleet 1 forced then lose-gateway 2 frozen,
-    recycle traces 0 quiet`,
   'the address of a short-lived pod lets no foreign member in at accept, and a new pod of ours at once': `
     stage agents accept spec;
     short-lived agents 1 listed plain then short-lived agents 0 unlisted ours`,

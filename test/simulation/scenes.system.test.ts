@@ -1,10 +1,40 @@
-/** Scenes about what is reported. Findings take minutes of simulated time to appear and to clear. */
+/** Scenes that are too slow for the quick tier: rare sequences of stage commands, and what is reported. */
 import t from 'tap';
 import { matches } from '../matches.ts';
 import { playScene } from './play.ts';
 import { readScene } from './scene.ts';
 
 const SCENES: Readonly<Record<string, string>> = {
+  'a gateway that missed the emergency command follows it, although the other one has restarted': `
+    lose-image 2 then command logs observe fleet 1 forced then lose-gateway 1 killed;
+    expect logs observe`,
+  'a slow command does not undo the emergency command that has overtaken it': `
+    lose-gateway 2 frozen,
+    wait 15 then command logs accept fleet 1 forced,
+    wait 15 then wait 1 then wait 1 then command logs observe fleet 1 forced;
+    expect logs observe`,
+  'the emergency command outlives the replacement of its pods and of the only gateway that knows it': `
+    scale agents 1;
+    command agents observe fleet 1 forced then lose-gateway 1 deleted, scale agents 0;
+    scale agents 3 then expect agents observe`,
+  'a step up outlives the pods that took it': `
+    stage-all label;
+    command agents enforce fleet 2 checked then scale agents 0 then expect agents enforce`,
+  'the emergency command outlives a moment in which only an annotated pod runs': `
+    scale logs 2 then wait 15;
+    command logs accept fleet 1 forced then annotate-pod logs label then wait 5 then recycle logs 1 quiet then wait 60`,
+  'the emergency command outlives an annotation that has raised the only gossiping pod, and an idle pod with it': `
+    scale traces 1 then wait 60;
+    command traces observe fleet 1 forced then wait 15 then annotate-pod traces accept then wait 60;
+    annotate-pod traces none then wait 60 then expect traces accept;
+    command traces label fleet 1 checked then expect traces enforce`,
+  'a step down at one gateway outlives a fleet command that raises only another fence to that stage': `
+    command agents label gateway 1 forced then command agents accept gateway 2 forced then wait 60;
+    command agents label fleet 1 checked then wait 60 then wait 60 then expect agents label`,
+  "a ring's first fleet command raises a new pod, although a gateway has not reported that it took the command": `
+    stage traces observe namespace;
+    lower traces label gateway then command traces label fleet 1 forced then lose-gateway 2 frozen,
+    recycle traces 0 quiet`,
   'a rejected join to an idle pod does not count as a member that is cut off': `
     lose-api, kill traces 1 pod then wait 60`,
   'an idle pod is not reported as cut off from members that have no fence': `
