@@ -10,6 +10,8 @@ import { requireNodes } from '../lab/tools.ts';
 const skip = requireNodes();
 const REBOOTS = Number(process.env['REBOOTS'] ?? 2);
 const SIZE = 4;
+/** The other node keeps running, so its members must never learn of a foreign member. */
+const REBOOTED_NODE: NodeNumber = 1;
 /** Right after a boot the rings can look clean while foreigners are still on their way. */
 const MEET_WITHIN_MS = 45_000;
 const CLEAN_WITHIN_MS = 90_000;
@@ -22,14 +24,13 @@ t.test('neighbours that are not named as their pods', { skip }, async (t) => {
   await gateways.createNamespace(cluster);
   await gateways.install(cluster, version, ...gateways.QUICK_CLIMB, 'gateway.stage=auto');
   await gateways.reachStage(cluster, 'enforce');
-  const [rebooted, leaked] = [new Set<NodeNumber>(), new Set<string>()];
+  const rebooted = new Set([REBOOTED_NODE]);
+  const leaked = new Set<string>();
   for (let turn = 1; turn <= REBOOTS && t.passing(); turn++)
     await t.test(`reboot ${turn}`, async (t) => {
-      const node = turn % 2 === 1 ? 1 : 2;
-      rebooted.add(node);
       await scene(t, cluster, { size: SIZE, rings: RENAMED, withinMs: CLEAN_WITHIN_MS, rebooted }, async () => {
-        await cluster.cutPower(node);
-        await cluster.boot(node);
+        await cluster.cutPower(REBOOTED_NODE);
+        await cluster.boot(REBOOTED_NODE);
         await sleep(MEET_WITHIN_MS);
       });
       const news = (await leakedToControls(cluster)).filter((name) => !leaked.has(name));

@@ -44,6 +44,7 @@ import { isRingHealthy, ScanThrottle } from './scan-throttle.ts';
 import { FenceSettings } from './settings.ts';
 import type { FenceState } from './state.ts';
 import { SymptomWatch } from './symptoms.ts';
+import { trackUnfencedStart } from './unfenced-start.ts';
 
 /** The maximum length of an error message in the log. */
 const CAUSE_BYTES = 200;
@@ -266,6 +267,9 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState {
     const config = settings.current;
     const isObserving = () => rules.current.policy.stage === 'observe';
     const podsIn = env.pods && trackOtherPods(env.pods, proofs.ownLabelMs);
+    // Below `enforce`, the peers' fences accept unlabelled gossip, so an unfenced app has already told them everything.
+    const mayEnforce = () => rules.current.policy.stage === 'enforce' || rules.current.starting;
+    const unfencedApp = trackUnfencedStart(env, () => this.inspection.gossip?.appAddress());
     const otherPods = (): OtherPods => {
       const { stripsOtherRings, cluster: ring, cidrs } = this.config;
       if (podsIn === undefined || !stripsOtherRings) return NO_OTHER_PODS;
@@ -275,6 +279,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState {
         isObserving: isObserving(),
         dns: this.adoption.admission.listedByDns(),
         places: isObserving() ? undefined : this.#neighbours?.places(),
+        unfencedApp: mayEnforce() ? unfencedApp() : undefined,
       });
     };
     return composeInspection({

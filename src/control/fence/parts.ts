@@ -84,6 +84,8 @@ export interface FenceEnv {
   readonly onPodFound?: (uid: string, address: string) => void;
   /** Whether the app was gossiping before the fence started. By default the app is assumed to be new. */
   readonly foundRunning?: boolean;
+  /** At a gateway: whether the app was running in a pod that had no nftables rules, as after a reboot. */
+  readonly ranUnfenced?: boolean;
   /** At a gateway: the UID of the app's pod. */
   readonly podUid?: string;
   /** At a gateway: the gossip ports of the ring's other pods. They change while the fence runs. */

@@ -117,7 +117,9 @@ export async function guardPod(kernel: PodKernel, configs: readonly FenceConfig[
   const portWatch = kernel.watchPorts(ports);
   // The pod may still have nftables rules from an earlier call of `guardPod`. Those rules may already have detected
   // that another program intercepts the port.
-  const isIntercepted = portWatch.isTaken() === true;
+  const isTaken = portWatch.isTaken();
+  const isIntercepted = isTaken === true;
+  const ranUnfenced = env.foundRunning === true && isTaken === undefined;
   let probeAtMs = 0;
   let peerApi: AdminServer | undefined;
   let watch: RulesWatch | undefined;
@@ -186,7 +188,7 @@ export async function guardPod(kernel: PodKernel, configs: readonly FenceConfig[
   const openFences = async () => {
     const startLog = deferStartLog(env.sink, env.log);
     if (!env.wasRefusedByKernel) startLog.flush();
-    const fenceEnv = { ...env, sink: startLog.sink, network: kernel.network };
+    const fenceEnv = { ...env, ranUnfenced, sink: startLog.sink, network: kernel.network };
     for (const config of configs) {
       const { port } = portsOf(config);
       const fence = await Fence.create(config, env.rings.of(config), {

@@ -35,7 +35,7 @@ class MockKernel implements PodKernel {
     return this.#calls.splice(0);
   }
 
-  watchPorts() {
+  watchPorts(): ReturnType<PodKernel['watchPorts']> {
     return { isTaken: () => this.isPortTaken, close: () => this.#record('close watch') };
   }
 
@@ -273,4 +273,15 @@ t.test("leftover rules are removed, but not a sidecar's or the node's", async (t
   }
   kernel.failure = { call: 'remove', error: new StartError('nft', 'nft failed') };
   await rejects(t, removeGatewayRules(kernel), { code: 'nft' });
+});
+
+t.test('an app ran unfenced if it was running in a pod without rules', async (t) => {
+  const ranUnfenced = async (foundRunning: boolean, hasRules: boolean) => {
+    const { kernel, start } = setUp(t);
+    kernel.watchPorts = () => ({ isTaken: () => (hasRules ? false : undefined), close() {} });
+    return (await start({ foundRunning })).fences[0]?.env.ranUnfenced;
+  };
+  t.equal(await ranUnfenced(true, false), true, 'after a reboot');
+  t.equal(await ranUnfenced(true, true), false, 'after a restart of the gateway');
+  t.equal(await ranUnfenced(false, false), false, 'in a new pod');
 });

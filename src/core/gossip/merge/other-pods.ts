@@ -41,6 +41,11 @@ export interface PodScope {
    * that pod (identity/neighbours.ts). Each entry is an address and a name, joined by `placeOf`.
    */
   readonly places?: readonly string[] | undefined;
+  /**
+   * The app's own addresses. Set only while the app may still list foreign members that it met before it had a fence
+   * (fence/unfenced-start.ts).
+   */
+  readonly unfencedApp?: readonly string[] | undefined;
 }
 
 export function placeOf(name: string, address: string | undefined): string {
@@ -48,7 +53,7 @@ export function placeOf(name: string, address: string | undefined): string {
 }
 
 export interface OtherPods {
-  /** The facts that this view was built from. Undefined if no pod of another ring is known. */
+  /** The facts that this view was built from. Undefined if there is nothing to strip. */
   readonly scope: PodScope | undefined;
   /** The PodDirectory's revision, which increases with every change. */
   revision(): number;
@@ -63,6 +68,11 @@ export interface OtherPods {
   isExempt(name: string, address: string | undefined): boolean;
   /** Whether the name alone suggests another ring's pod, whatever address gossip gives for it (unconfirmed-pods.ts). */
   looksForeign(name: string): boolean;
+  /**
+   * Whether the app must not tell its peers about a member at this address. That is the case while `unfencedApp` is
+   * set, unless the address is the app's own, is on the allowlist or has sent our cluster label.
+   */
+  isWithheld(address: string): boolean;
 }
 
 const never = (): boolean => false;
@@ -74,6 +84,7 @@ export const NO_OTHER_PODS: OtherPods = {
   has: never,
   isExempt: never,
   looksForeign: never,
+  isWithheld: never,
 };
 
 /** Returns the time at which the address last sent our cluster label, or 0 if it never has. */
@@ -81,7 +92,7 @@ type OwnLabelMs = (address: string) => number;
 
 /** Returns one fence's view of the pods of other rings. The view is live: it reflects later changes to `directory`. */
 export function otherPodsOf(directory: PodDirectory, scope: PodScope, ownLabelMs: OwnLabelMs): OtherPods {
-  const { ring, isObserving, cidrs } = scope;
+  const { ring, isObserving, cidrs, unfencedApp } = scope;
   const { admits: isInCidrs } = createAdmission({ ...NO_ADMISSION_RULES, cidrs, byListing: true });
   const dns = new Set(scope.dns);
   // Read our own pods from the same PodDirectory as the other rings' pods. Otherwise a reused address could count as
@@ -134,6 +145,10 @@ export function otherPodsOf(directory: PodDirectory, scope: PodScope, ownLabelMs
       const hasNamesake = directory.named(name).some((pod) => !directory.isOutside(ring, pod));
       return !hasNamesake && !placesOf(name).some(({ address, isExempt }) => isExempt && isListed(address));
     },
+    isWithheld(address) {
+      if (unfencedApp === undefined || unfencedApp.includes(address)) return false;
+      return !isListed(address) && !isInCidrs(address) && ownLabelMs(address) === 0;
+    },
   };
 }
 
@@ -149,13 +164,14 @@ export function trackOtherPods(directory: PodDirectory, ownLabelMs: OwnLabelMs):
       revision = directory.revision;
       hasAny = directory.hasPodsOutside(scope.ring);
     }
-    if (!hasAny) return NO_OTHER_PODS;
+    if (!hasAny && scope.unfencedApp === undefined) return NO_OTHER_PODS;
     const last = pods.scope;
     if (
       last?.dns !== scope.dns ||
       last.cidrs !== scope.cidrs ||
       last.isObserving !== scope.isObserving ||
-      last.places !== scope.places
+      last.places !== scope.places ||
+      last.unfencedApp !== scope.unfencedApp
     )
       pods = otherPodsOf(directory, scope, ownLabelMs);
     return pods;

@@ -29,11 +29,25 @@ import {
   PUSH_PULL_NODES_MAX,
 } from '../../protocol/limits.ts';
 import { MESSAGE_TYPE } from '../../protocol/message-type.ts';
-import { decodeMessage, decompressStream, PUSH_PULL_HEADER, PUSH_PULL_NODE } from '../../protocol/messages.ts';
+import {
+  decodeMessage,
+  decompressStream,
+  type Message,
+  NODE_STATE,
+  PUSH_PULL_HEADER,
+  PUSH_PULL_NODE,
+} from '../../protocol/messages.ts';
 import { addCrc, decodeCompound, encodeCompound, removeCrc } from '../../protocol/packet.ts';
 import { type FrameSource, isFromPeer } from '../gossip.ts';
 import { readsUserMessages } from '../read-gossip.ts';
-import { fateOfMessage, fateOfRow, type QuarantineSet, stripsInstance, TableWriter } from './quarantine.ts';
+import {
+  type EntryFate,
+  fateOfMessage,
+  fateOfRow,
+  type QuarantineSet,
+  stripsInstance,
+  TableWriter,
+} from './quarantine.ts';
 
 type FrameWay = Pick<FrameSource, 'direction' | 'transport' | 'answer'>;
 
@@ -104,12 +118,17 @@ function visit(command: Uint8Array, depth: number, work: Work): Uint8Array | und
   if (type === MESSAGE_TYPE.user) return visitUser(command, work);
   const message = decodeMessage(command);
   if (!message.ok) return command;
-  const isDeclaredLeft = message.value.type === 'dead' && work.set.isDeclaredLeft(message.value.Node);
-  const fate = isDeclaredLeft ? 'drop' : fateOfMessage(message.value, work.set);
+  const fate = fateInPacket(message.value, work);
   if (fate === 'pass') return command;
   if (fate === 'strip') work.stripped++;
   else work.dropped++;
   return undefined;
+}
+
+function fateInPacket(message: Message, { set, way }: Work): EntryFate {
+  if (message.type === 'dead' && set.isDeclaredLeft(message.Node)) return 'drop';
+  if (message.type === 'alive' && !isFromPeer(way) && set.isWithheld(message.Addr)) return 'strip';
+  return fateOfMessage(message, set);
 }
 
 function visitUser(command: Uint8Array, work: Work): Uint8Array {
@@ -206,7 +225,9 @@ function strippedTable(plain: Uint8Array, set: QuarantineSet, source: FrameSourc
   const { Nodes, UserStateLen, Join } = read.value.fields;
   if (Nodes < 0 || Nodes > PUSH_PULL_NODES_MAX || UserStateLen < 0) return undefined;
   const writer = new TableWriter(source, set);
-  const doubted: RowAt[] = [];
+  const ruledOut: RowAt[] = [];
+  const withheld: RowAt[] = [];
+  let hasPassingMember = false;
   let at = read.value.end;
   for (let i = 0; i < Nodes; i++) {
     const row = decodeStruct(plain, at, PUSH_PULL_NODE);
@@ -214,9 +235,16 @@ function strippedTable(plain: Uint8Array, set: QuarantineSet, source: FrameSourc
     const { fields, end } = row.value;
     writer.read(fields);
     const fate = set.isDeclaredLeftRow(fields) ? 'strip' : fateOfRow(fields, set, false);
-    if (fate !== 'pass') doubted.push({ at, end, isAccusation: fate === 'drop' });
+    if (fate !== 'pass') ruledOut.push({ at, end, isAccusation: fate === 'drop' });
+    else if (fields.State === NODE_STATE.alive && !isFromPeer(source)) {
+      if (set.isWithheld(fields.Addr)) withheld.push({ at, end, isAccusation: false });
+      else hasPassingMember = true;
+    }
     at = end;
   }
+  // A table always lists its writer. If every member would be withheld, the app advertises an address that the fence
+  // does not know, and its join would have no effect without that row.
+  const doubted = hasPassingMember ? [...ruledOut, ...withheld].sort((a, b) => a.at - b.at) : ruledOut;
   const foreignAlive = doubted.filter(({ isAccusation }) => !isAccusation);
   const removed = writer.isForeignWriter() ? doubted : foreignAlive;
   const end = at + UserStateLen;

@@ -102,6 +102,8 @@ export const NO_QUARANTINE_RULES: QuarantineRules = { foreign: [], own: [], iden
 export interface QuarantineSet {
   /** Whether an alive entry describes a foreign member. `address` is the raw bytes from gossip. */
   foreignAlive(name: string, address: Uint8Array, port: number): boolean;
+  /** Whether to strip an alive entry with this address from the gossip that the app sends (OtherPods.isWithheld). */
+  isWithheld(address: Uint8Array): boolean;
   /**
    * Whether a foreign member has the name. The empty name, which old memberlist versions send in pings, is never
    * foreign.
@@ -170,6 +172,7 @@ export function createQuarantine(
           outside(name, address) !== undefined)
       );
     },
+    isWithheld: (bytes) => pods.scope?.unfencedApp !== undefined && pods.isWithheld(addressText(bytes)),
     foreignName: (name) => name !== '' && !ownNames.has(name) && (names.has(name) || outsideName(name)),
     foreignAddress: (address) => !ownAddresses.has(address) && (addresses.has(address) || outsideAddress(address)),
     foreignEndpoint(address, port) {
@@ -217,7 +220,7 @@ function instanceKeys({ name, address }: Tuple): string[] {
  * What quarantine does with an entry. `strip` removes a foreign member's alive entry, and `drop` removes any other
  * entry. The two differ only in how they are counted.
  */
-type EntryFate = 'pass' | 'strip' | 'drop';
+export type EntryFate = 'pass' | 'strip' | 'drop';
 
 export function fateOfMessage(message: Message, set: QuarantineSet): EntryFate {
   switch (message.type) {

@@ -5,12 +5,17 @@ import {
   type PodScope,
   trackOtherPods,
 } from '../../../../src/core/gossip/merge/other-pods.ts';
-import { createQuarantine } from '../../../../src/core/gossip/merge/quarantine.ts';
+import { createQuarantine, NO_QUARANTINE_RULES } from '../../../../src/core/gossip/merge/quarantine.ts';
 import { quarantinePacket, quarantinePushPull } from '../../../../src/core/gossip/merge/quarantine-messages.ts';
 import { createGossipView } from '../../../../src/core/gossip/view.ts';
 import { NO_IDENTITY_RULES } from '../../../../src/core/policy/admission.ts';
-import { encodeMessage, encodePushPull, type PushPullNode } from '../../../../src/core/protocol/messages.ts';
-import { appFrame, dead, frame, ping, row, START_MS } from '../frames.ts';
+import {
+  encodeMessage,
+  encodePushPull,
+  type Message,
+  type PushPullNode,
+} from '../../../../src/core/protocol/messages.ts';
+import { alive, appFrame, dead, frame, ping, row, START_MS } from '../frames.ts';
 import { directoryOf, LISTED_MS, otherPods, podAt, SCOPE } from './pods.ts';
 
 const [A, B, C] = ['10.0.0.1', '10.0.0.2', '10.0.0.3'];
@@ -141,4 +146,34 @@ t.test('a proven name counts at its address alone', async (t) => {
     directory.at(new Set([B])).map(({ pod, address }) => [pod.name, address]),
     [['loki-0', B]],
   );
+});
+
+t.test('an app that ran unfenced announces only the members at addresses of its ring', async (t) => {
+  const { seen } = setUp(podAt('tempo-1', [B], OURS));
+  const withheld = (...how: Parameters<typeof seen>) => [A, B, C].filter(seen(...how).isWithheld);
+  const unfencedApp = [A];
+  t.strictSame(withheld(), []);
+  t.strictSame(withheld({ unfencedApp }), [C]);
+  t.strictSame(withheld({ unfencedApp, dns: [C] }), []);
+  t.strictSame(withheld({ unfencedApp, cidrs: CIDR_OF_C }), []);
+  t.strictSame(withheld({ unfencedApp }, 1), [], 'the address has sent our cluster label');
+});
+
+t.test('a withheld member is stripped only from the gossip that the app sends', async (t) => {
+  const pods = setUp(podAt('loki-0', [B])).seen({ unfencedApp: [A] });
+  const set = createQuarantine(NO_QUARANTINE_RULES, pods);
+  const passes = (message: Message, source = appFrame()) =>
+    quarantinePacket(encodeMessage(message), set, source).packet !== undefined;
+  t.strictSame([passes(alive('app', A)), passes(alive('01J', C))], [true, false]);
+  t.ok(passes(alive('01J', C), frame()), 'a peer may announce it');
+  t.ok(passes(dead('01J')));
+
+  const table = (...nodes: PushPullNode[]) => encodePushPull({ join: true, nodes, userState: new Uint8Array(0) });
+  const kept = (rows: PushPullNode[], source = appFrame()) => quarantinePushPull(table(...rows), set, source).message;
+  const [unknown, app, gone] = [row('01J', 'alive', C), row('app', 'alive', A), row('01K', 'dead', C)];
+  const rows = [unknown, app, row('loki-0', 'alive', B), gone];
+  t.strictSame(kept(rows), table(app, gone));
+  t.strictSame(kept(rows, frame({ answer: true })), table(app, gone), 'also in its response to a peer');
+  t.strictSame(kept([unknown, app], frame()), table(unknown, app));
+  t.strictSame(kept([unknown, gone]), table(unknown, gone), 'the only alive member is the app, at another address');
 });
