@@ -84,7 +84,10 @@ export interface FenceEnv {
   readonly onPodFound?: (uid: string, address: string) => void;
   /** Whether the app was gossiping before the fence started. By default the app is assumed to be new. */
   readonly foundRunning?: boolean;
-  /** At a gateway: whether the app was running in a pod that had no nftables rules, as after a reboot. */
+  /**
+   * At a gateway: whether the app was running in a pod in which the gateway found no nftables rules, as after a reboot.
+   * Rules that are too old for PortWatch are not found either.
+   */
   readonly ranUnfenced?: boolean;
   /** At a gateway: the UID of the app's pod. */
   readonly podUid?: string;

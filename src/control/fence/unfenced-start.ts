@@ -3,6 +3,9 @@
  * minutes (identity/neighbours.ts), but the app passes them on with its first join. So for a while, the fence lets such
  * an app announce only the members whose addresses belong to its ring. What the app receives is not affected, and a
  * member of ours at an unknown address still announces itself.
+ *
+ * A foreign member still spreads if its address is in `admit.cidrs` or is still listed for one of our pods, or if the
+ * gateway restarts during that time.
  */
 
 import { appAddressesFor } from './own-addresses.ts';

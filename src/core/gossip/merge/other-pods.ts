@@ -70,7 +70,7 @@ export interface OtherPods {
   looksForeign(name: string): boolean;
   /**
    * Whether the app must not tell its peers about a member at this address. That is the case while `unfencedApp` is
-   * set, unless the address is the app's own, is on the allowlist or has sent our cluster label.
+   * set, unless the address is the app's own, is listed for our ring, is in `cidrs` or has sent our cluster label.
    */
   isWithheld(address: string): boolean;
 }
