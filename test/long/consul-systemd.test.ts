@@ -149,15 +149,18 @@ t.test('docs/install/hosts.md under systemd', { skip }, async (t) => {
   await staysWhole('after a host had booted with a rule against spoofing, at observe');
   await blockedAtObserve.sh('nft delete table inet vpn');
 
-  const [exported, ...steps] = blockAfter('4. Advance').trim().split('\n');
-  for (const step of steps) await first.sh(`TOKEN=${TOKEN}; ${exported}; ${step}`);
-  const isEnforcing = async (machine: Machine) =>
-    t.equal(
-      (await machine.sh('curl -s localhost:9746/metrics')).match(/^ringfence_stage{.*"enforce".* 1$/gm)?.length,
-      2,
-      `both fences of ${machine.host.name} are at enforce`,
-    );
-  for (const machine of machines) await isEnforcing(machine);
+  const isAt = async (stage: string, machine: Machine) => {
+    const metrics = await machine.sh('curl -s localhost:9746/metrics');
+    const fences = metrics.match(new RegExp(`^ringfence_stage{.*"${stage}".* 1$`, 'gm'));
+    t.equal(fences?.length, 2, `both fences of ${machine.host.name} are at ${stage}`);
+  };
+  /** Runs the page's commands with `stage` as their target, and checks that every fence has reached it. */
+  const moveTo = async (stage: string) => {
+    const [exported, ...steps] = blockAfter('4. Advance').replaceAll('enforce', stage).trim().split('\n');
+    for (const step of steps) await first.sh(`TOKEN=${TOKEN}; ${exported}; ${step}`);
+    for (const machine of machines) await isAt(stage, machine);
+  };
+  await moveTo('enforce');
   await staysWhole('in the rollout');
 
   for (const machine of machines)
@@ -192,12 +195,12 @@ t.test('docs/install/hosts.md under systemd', { skip }, async (t) => {
   await second.sh('systemctl kill --signal KILL ringfence-host');
   await staysWhole('in a crash');
   await untilItWorks(second, 'systemctl is-active ringfence-host');
-  for (const machine of machines) await isEnforcing(machine);
+  for (const machine of machines) await isAt('enforce', machine);
 
   const rebooted = await reboot();
   const startOf = async (unit: string) => Number(await propertyOf(rebooted, unit, 'ActiveEnterTimestampMonotonic'));
   t.ok((await startOf('ringfence-host')) < (await startOf('consul')), 'after a power cut Consul waits for its fence');
-  await isEnforcing(rebooted);
+  await isAt('enforce', rebooted);
   await hasRejoined();
   lacks(t, await journalOf(rebooted, 'consul'), 'Failed to join', 'and its first join succeeds');
 
@@ -206,10 +209,9 @@ t.test('docs/install/hosts.md under systemd', { skip }, async (t) => {
   await saysBlocked(blockedAtEnforce);
   await blockedAtEnforce.sh('nft delete table inet vpn');
   await hasRejoined();
-  await isEnforcing(blockedAtEnforce);
+  await isAt('enforce', blockedAtEnforce);
 
-  for (const stage of ['label', 'accept'])
-    await untilItWorks(first, `TOKEN=${TOKEN}; ${exported}; ${steps[0]?.replace('accept', stage)}`);
+  await moveTo('accept');
   for (const machine of machines) await machine.sh(blockAfter('Remove the fence'));
   t.strictSame(setupOf(hosts[0]), before, 'the removal leaves the host as it was');
   await staysWhole('in the removal');
