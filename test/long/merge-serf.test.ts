@@ -6,6 +6,7 @@
 import type { Test } from 'tap';
 import t from 'tap';
 import { RESTING_SCAN_INTERVAL_MS } from '../../src/control/fence/scan-throttle.ts';
+import { eventually } from '../interop/peers.ts';
 import { type Agent, allAlive, startAgent, startRing } from '../interop/serf-agents.ts';
 import type { Fence } from '../lab/fence.ts';
 import { createLab, type Lab } from '../lab/lab.ts';
@@ -40,6 +41,13 @@ const config = (cluster: string, stage: string, cidrs: readonly string[] = []) =
 async function ringOf(fence: Fence): Promise<RingView> {
   const { fences } = (await fence.get('/api/v1/members')) as { fences: [{ ring: RingView }] };
   return fences[0].ring;
+}
+
+async function foreignExcerpt(fence: Fence): Promise<string | undefined> {
+  const { fences } = (await fence.get('/api/v1/rejections')) as {
+    fences: [{ rejections: { reason: string; excerpt: string }[] }];
+  };
+  return fences[0].rejections.find(({ reason }) => reason === 'label_foreign')?.excerpt;
 }
 
 async function waitFor(
@@ -158,11 +166,9 @@ t.test('at enforce: a careless fence lets the merge in, and the others name it',
   await waitFor(strict, 'the warm-up ends', ({ warmingUp }) => !warmingUp, 40_000);
   await b.b1.join(a1);
   await waitFor(strict, "B's members are seen in what is rejected", knowsForeign, 10_000);
-  const { fences } = (await strict.get('/api/v1/rejections')) as {
-    fences: [{ rejections: { reason: string; excerpt: string }[] }];
-  };
-  const rejection = fences[0].rejections.find(({ reason }) => reason === 'label_foreign');
-  matches(t, rejection?.excerpt, /push\/pull join 2 members .*b[12]/, 'the rejection says what it held');
+  // The fence learns the members while it reads the stream, but adds the excerpt only when the stream has ended.
+  await eventually('the excerpt', 10_000, async () => ((await foreignExcerpt(strict)) ? undefined : 'it is empty'));
+  matches(t, await foreignExcerpt(strict), /push\/pull join 2 members .*b[12]/, 'the rejection says what it held');
   t.equal((await ringOf(strict)).alarms.total, 0);
   const startMs = Date.now();
   await mergeInto(a2, b);
