@@ -40,6 +40,7 @@ const QUICK: Group = {
  * A file belongs to the first group that matches its path. The groups of a tier run one after another.
  * Real members mostly wait for each other, so their groups can have more jobs than there are cores. Floods and
  * Kubernetes nodes fill two cores and would make other tests' members miss their pings, so they run one at a time.
+ * Emulators, image builds and generated frames each fill a core for minutes, so they run only beside each other.
  */
 export const GROUPS: readonly Group[] = [
   {
@@ -76,6 +77,13 @@ export const GROUPS: readonly Group[] = [
     paths: /^test\/long\/(flood|memberlist|nodes-|starved)/,
     jobs: 1,
     timeoutMinutes: 40,
+  },
+  {
+    tier: 'long',
+    title: 'long tests that fill a core',
+    paths: /^test\/long\/(arm64|buildkit|differential|kernels)\./,
+    jobs: 2,
+    timeoutMinutes: 60,
   },
   {
     tier: 'long',
