@@ -29,6 +29,12 @@ const knows = (peer: Peer, id: string) =>
     return seen.includes(id) ? undefined : `${seen}`;
   });
 
+const failureDetectionLog = (peer: Peer) =>
+  peer.process
+    .lines()
+    .filter((line) => /Suspect|Marking|Refuting/.test(line))
+    .join('\n');
+
 interface Ring {
   readonly instances: { readonly rows: readonly { readonly id: string; readonly outside: string | null }[] };
   readonly members: { readonly rows: readonly { readonly name: string; readonly state: string }[] };
@@ -62,6 +68,9 @@ t.test('members and ring instances part again', { skip }, async (t) => {
   const [ours1, ours2, ours3, theirs1, theirs2] = peers as [Peer, Peer, Peer, Peer, Peer];
   const ours = [ours1, ours2, ours3];
   const ourNames = ours.map(({ name }) => name);
+  t.teardown(() => {
+    for (const peer of t.passing() ? [] : ours) t.comment(`${peer.name}:\n${failureDetectionLog(peer)}`);
+  });
   for (const [one, other] of [
     [ours2, ours1],
     [ours3, ours1],
