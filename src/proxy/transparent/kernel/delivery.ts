@@ -13,8 +13,11 @@ import { setTransparent } from '../sockets.ts';
 import { markSocket, SOCK_DGRAM, type Syscalls } from '../syscalls.ts';
 import { findBridgeClash, interfacesIn } from './host-clashes.ts';
 
-/** The interval between tests. Consul declares a member dead about 5 s after its last response. */
-export const DELIVERY_TEST_MS = 1_000;
+/**
+ * The interval between tests. The kernel fallback must take over within Consul's probe interval of 1 s. Otherwise the
+ * app can suspect a member and also miss its refutation, which memberlist broadcasts for less than a second.
+ */
+export const DELIVERY_TEST_MS = 250;
 /** Normally one member's address is tested. If that test fails, up to this many members are tested at once. */
 export const TESTED_MAX = 8;
 /**
@@ -22,7 +25,9 @@ export const TESTED_MAX = 8;
  * still needed, because a full conntrack table drops individual datagrams.
  */
 const TRIES_MAX = 10;
-const RETRY_MS = 20;
+const RETRY_MS = 10;
+/** How long a test takes if it fails. */
+export const FAILED_TEST_MS = (TRIES_MAX - 1) * RETRY_MS;
 
 export interface DeliveryOptions {
   readonly clock: Clock;

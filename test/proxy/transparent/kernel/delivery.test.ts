@@ -1,6 +1,12 @@
 /** The order of the tests. test/netns/host.test.ts has the tests themselves, behind a real firewall and on a real bridge. */
 import t from 'tap';
-import { DELIVERY_TEST_MS, TESTED_MAX, watchDelivery } from '../../../../src/proxy/transparent/kernel/delivery.ts';
+import { LEASE_MS } from '../../../../src/proxy/transparent/hold/messages.ts';
+import {
+  DELIVERY_TEST_MS,
+  FAILED_TEST_MS,
+  TESTED_MAX,
+  watchDelivery,
+} from '../../../../src/proxy/transparent/kernel/delivery.ts';
 import { createFakeClock } from '../../../base/process/fake-clock.ts';
 
 function watch(members: string[]) {
@@ -42,6 +48,29 @@ t.test('gossip is blocked only while it passes for no member', async (t) => {
   t.strictSame(await next(), ['c', undefined]);
   stop();
   t.strictSame(await next(), ['', undefined]);
+});
+
+t.test("the kernel fallback takes over within Consul's probe interval", async (t) => {
+  const clock = createFakeClock();
+  let isBlocked = false;
+  let blockage: string | undefined;
+  const stop = watchDelivery({
+    clock,
+    members: () => ['a', 'b'],
+    test: (member) =>
+      new Promise((resolve) => {
+        if (isBlocked) clock.after(FAILED_TEST_MS, () => resolve(`${member} is blocked`));
+        else resolve(undefined);
+      }),
+    onResult(found) {
+      blockage = found;
+    },
+  });
+  t.teardown(stop);
+  await clock.pass(DELIVERY_TEST_MS);
+  isBlocked = true;
+  await clock.pass(1_000 - LEASE_MS);
+  t.equal(blockage, 'a is blocked', 'the blockage is found early enough for the lease to expire');
 });
 
 t.test('in a large ring the members take turns, until one passes', async (t) => {
