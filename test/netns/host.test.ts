@@ -26,6 +26,8 @@ t.jobs = 2;
 /** The stand-in members run as this user. */
 const ON_HOST = { host: { user: 'nobody' } };
 const OTHER_UID = 1_234;
+const AGAINST_SPOOFING =
+  'table inet strict { chain input { type filter hook input priority filter; iif "lo" fib saddr type != local drop; }; }';
 const [PLAIN, LABELLED] = [digest('08', 20), digest(`${OWN}08`, 20)];
 
 /** A datagram and a stream from `from` arrive at `to` with the digest `wanted`, and from the address `source`. */
@@ -194,8 +196,7 @@ for (const stage of ['observe', 'enforce']) {
       await until('the lease is back', () => hasLease(host));
       await talks(t, ours, peer);
     };
-    const againstSpoofing = 'type filter hook input priority filter; iif "lo" fib saddr type != local drop;';
-    host.exec('nft', [`table inet strict { chain input { ${againstSpoofing} }; }`]);
+    host.exec('nft', [AGAINST_SPOOFING]);
     await isHeld(/firewall drops packets on lo that have a member's source address/, () =>
       host.exec('nft', ['delete table inet strict']),
     );
@@ -204,6 +205,18 @@ for (const stage of ['observe', 'enforce']) {
     await isHeld(/br0 is a bridge/, () => filterBridges(0));
   });
 }
+
+t.test('a firewall rule blocks a fence that knows no members', { skip }, async (t) => {
+  const lab = openLab(t);
+  const [ours, peer] = await Promise.all([startAnswering(lab.addHost('ours')), startAnswering(lab.addHost('peer'))]);
+  const fence = await ours.host.fence(config('observe', ON_HOST), { until: 'ready' });
+  ours.host.exec('nft', [AGAINST_SPOOFING]);
+  await ours.udp(peer.host.ipv4, 20);
+  await notReady(fence, /firewall drops packets on lo/);
+  await until('the lease expires', () => !hasLease(ours.host));
+  await talks(t, ours, peer);
+  t.notOk(lists(ours.host, 'members', peer.host.ipv4), 'the fence has not seen a member table');
+});
 
 t.test('refusals', { skip }, async (t) => {
   const lab = openLab(t);

@@ -15,7 +15,7 @@ import { OWN_NETWORK } from '../network.ts';
 import { AppCheck } from './app-check.ts';
 import { watchForMissingHold } from './hold/missing-hold.ts';
 import { type BypassWatch, watchBypass } from './kernel/bypass.ts';
-import { testDelivery, watchDelivery } from './kernel/delivery.ts';
+import { createDeliveryTest, watchDelivery } from './kernel/delivery.ts';
 import { HOST_LAYOUT } from './kernel/layout.ts';
 import { PortWatch, takenText } from './kernel/port-watch.ts';
 import { PROBE_EVERY_MS } from './kernel/port-watch-rules.ts';
@@ -170,11 +170,11 @@ export function createTransparentPath(
         isTaken = found;
       });
       if (options.appUid === undefined) return;
-      const calls = { ...own, marks: HOST_LAYOUT.marks };
       stopDeliveryTests = watchDelivery({
         clock: SYSTEM_CLOCK,
         members,
-        test: (member) => testDelivery(calls, member),
+        peers: () => context.peers.records(context.now()),
+        test: createDeliveryTest({ ...own, marks: HOST_LAYOUT.marks }, SYSTEM_CLOCK),
         onResult(found) {
           blockage =
             found &&

@@ -4,8 +4,10 @@
  * packets that the fence delivers to the app. Second, br_netfilter can stop bridged packets before they reach the
  * fence.
  */
+import { networkInterfaces } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Clock, every } from '../../../base/process/clock.ts';
+import type { PeerRecord } from '../../../core/gossip/peers.ts';
 import { formatAddress, isV4Mapped, parseAddress } from '../../../core/protocol/address.ts';
 import { sameBytes } from '../../../core/protocol/label.ts';
 import { boundAddress, sockaddr } from '../sockaddr.ts';
@@ -28,6 +30,10 @@ const TRIES_MAX = 10;
 const RETRY_MS = 10;
 /** How long a test takes if it fails. */
 export const FAILED_TEST_MS = (TRIES_MAX - 1) * RETRY_MS;
+/** How long the list of the host's interfaces is cached. Listing 100 containers' interfaces takes about 7 ms. */
+const INTERFACES_FRESH_MS = 5_000;
+
+type Interfaces = ReturnType<typeof networkInterfaces>;
 
 export interface DeliveryOptions {
   readonly clock: Clock;
@@ -36,6 +42,12 @@ export interface DeliveryOptions {
    * file. With `whenDown: closed`, they come only from DNS.
    */
   members(): readonly string[];
+  /**
+   * Returns the fence's peer records. While no member is known, the addresses that the app has sent gossip to are
+   * tested instead. A new fence can wait a minute for its first member table, and it never reads one if it lacks the
+   * gossip keys.
+   */
+  peers(): readonly Pick<PeerRecord, 'address' | 'lastSentMs'>[];
   /**
    * Resolves to a description of what blocks this member's gossip, if anything does. Rejects if the test could not run.
    */
@@ -48,11 +60,17 @@ export interface DeliveryOptions {
  * for every tested member. A firewall rule for individual addresses must not take the fence out of service, and members
  * relay probes for each other anyway.
  */
-export function watchDelivery({ clock, members, test, onResult }: DeliveryOptions): () => void {
+export function watchDelivery({ clock, members, peers, test, onResult }: DeliveryOptions): () => void {
   let turn = 0;
   /** The member that last passed the test. No other member is tested while it keeps passing. */
   let passing: string | undefined;
   let isTesting = false;
+  const addresses = (): readonly string[] => {
+    const known = members();
+    if (known.length > 0) return known;
+    const destinations = peers().filter(({ lastSentMs }) => lastSentMs > 0);
+    return [...new Set(destinations.map(({ address }) => address))];
+  };
   const testAll = async (some: readonly string[]) => {
     const results = await Promise.allSettled(some.map(test));
     return results.flatMap((one, i) => (one.status === 'fulfilled' ? { member: some[i], blockage: one.value } : []));
@@ -65,18 +83,27 @@ export function watchDelivery({ clock, members, test, onResult }: DeliveryOption
   return every(clock, DELIVERY_TEST_MS, async () => {
     if (isTesting) return;
     isTesting = true;
-    const results = await testSome(members());
+    const results = await testSome(addresses());
     passing = results.find(({ blockage }) => blockage === undefined)?.member;
     if (results.length > 0) onResult(passing === undefined ? results[0]?.blockage : undefined);
     isTesting = false;
   });
 }
 
+export function createDeliveryTest(calls: Syscalls, clock: Clock): DeliveryOptions['test'] {
+  let cached: { readonly atMs: number; readonly interfaces: Interfaces } | undefined;
+  return async (member) => {
+    if (cached === undefined || clock.now() - cached.atMs >= INTERFACES_FRESH_MS)
+      cached = { atMs: clock.now(), interfaces: networkInterfaces() };
+    return testDelivery(calls, member, cached.interfaces);
+  };
+}
+
 /**
  * Sends a datagram from the member's address to this host, as the fence does when it delivers to the app. Nothing
  * leaves the host. Rejects if `member` is the host's own address.
  */
-export async function testDelivery(calls: Syscalls, member: string): Promise<string | undefined> {
+async function testDelivery(calls: Syscalls, member: string, interfaces: Interfaces): Promise<string | undefined> {
   const peer = parseAddress(member) as Uint8Array;
   const family = isV4Mapped(peer) ? 4 : 6;
   const sockets: number[] = [];
@@ -93,7 +120,7 @@ export async function testDelivery(calls: Syscalls, member: string): Promise<str
     const own = boundAddress(calls, route).address;
     if (sameBytes(own, peer)) throw new Error(`${member} is this host`);
     const cidr = { address: formatAddress(own), prefix: family === 4 ? 32 : 128, family: `ipv${family}` } as const;
-    const bridged = findBridgeClash(`-${family}`, interfacesIn([cidr]));
+    const bridged = findBridgeClash(`-${family}`, interfacesIn([cidr], interfaces));
     if (bridged !== undefined) return bridged;
 
     const receiver = open();

@@ -9,17 +9,22 @@ import {
 } from '../../../../src/proxy/transparent/kernel/delivery.ts';
 import { createFakeClock } from '../../../base/process/fake-clock.ts';
 
-function watch(members: string[]) {
+/** A test that fails takes `failedTestMs`. */
+function watch(members: string[], failedTestMs = 0) {
   const clock = createFakeClock();
-  const host = { members, blocked: /^$/, blockage: undefined as string | undefined };
+  const peers: { address: string; lastSentMs: number }[] = [];
+  const host = { members, peers, blocked: /^$/, blockage: undefined as string | undefined };
   const tested: string[] = [];
   const stop = watchDelivery({
     clock,
     members: () => host.members,
+    peers: () => host.peers,
     async test(member) {
       tested.push(member);
       if (member === 'self') throw new Error('it is this host');
-      return host.blocked.test(member) ? `${member} is blocked` : undefined;
+      if (!host.blocked.test(member)) return undefined;
+      if (failedTestMs > 0) await new Promise<void>((resolve) => clock.after(failedTestMs, resolve));
+      return `${member} is blocked`;
     },
     onResult(blockage) {
       host.blockage = blockage;
@@ -30,7 +35,7 @@ function watch(members: string[]) {
     await clock.pass(DELIVERY_TEST_MS);
     return [tested.splice(0).join(' '), host.blockage];
   };
-  return { host, next, stop };
+  return { clock, host, next, stop };
 }
 
 t.test('gossip is blocked only while it passes for no member', async (t) => {
@@ -51,26 +56,22 @@ t.test('gossip is blocked only while it passes for no member', async (t) => {
 });
 
 t.test("the kernel fallback takes over within Consul's probe interval", async (t) => {
-  const clock = createFakeClock();
-  let isBlocked = false;
-  let blockage: string | undefined;
-  const stop = watchDelivery({
-    clock,
-    members: () => ['a', 'b'],
-    test: (member) =>
-      new Promise((resolve) => {
-        if (isBlocked) clock.after(FAILED_TEST_MS, () => resolve(`${member} is blocked`));
-        else resolve(undefined);
-      }),
-    onResult(found) {
-      blockage = found;
-    },
-  });
-  t.teardown(stop);
-  await clock.pass(DELIVERY_TEST_MS);
-  isBlocked = true;
+  const { clock, host, next } = watch(['a', 'b'], FAILED_TEST_MS);
+  await next();
+  host.blocked = /a|b/;
   await clock.pass(1_000 - LEASE_MS);
-  t.equal(blockage, 'a is blocked', 'the blockage is found early enough for the lease to expire');
+  t.equal(host.blockage, 'a is blocked', 'the blockage is found early enough for the lease to expire');
+});
+
+t.test('while no member is known, the addresses that the app sends to are tested', async (t) => {
+  const { host, next } = watch([]);
+  host.blocked = /a|stranger/;
+  host.peers.push({ address: 'stranger', lastSentMs: 0 });
+  t.strictSame(await next(), ['', undefined], 'an address that only sends to the app is not tested');
+  host.peers.push({ address: 'a', lastSentMs: 1 }, { address: 'a', lastSentMs: 2 });
+  t.strictSame(await next(), ['a', 'a is blocked']);
+  host.members = ['b'];
+  t.strictSame(await next(), ['b', undefined], 'the members replace those addresses');
 });
 
 t.test('in a large ring the members take turns, until one passes', async (t) => {
