@@ -19,7 +19,7 @@ import { createAppHealth } from '../../src/proxy/app.ts';
 import type { FenceContext, PathLimits } from '../../src/proxy/contract.ts';
 import type { StreamBudgets } from '../../src/proxy/tcp/budget.ts';
 import { Exchange } from '../../src/proxy/tcp/exchange.ts';
-import { nodeMd5 } from '../../src/proxy/tcp/scan.ts';
+import { nodeMd5 } from '../../src/proxy/tcp/packet-scan.ts';
 import type { StreamSocket } from '../../src/proxy/tcp/socket.ts';
 import { createStreamsOf } from '../../src/proxy/tcp/streams.ts';
 import { createTimerQueue } from '../../src/proxy/timers.ts';

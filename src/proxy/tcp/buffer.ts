@@ -45,13 +45,14 @@ export abstract class Hold implements Held {
   #claim: HoldClaim | undefined;
   #announced: AnnouncedClaim | undefined;
   #timer: Timer | undefined;
+  #scanTimer: Timer | undefined;
   #bytes = 0;
   #waiting = false;
   /**
-   * `room` means that reading is complete, but the stream is waiting for capacity. The budget cannot yet cover the
-   * memory that the receiver will allocate for the message.
+   * `scanning` means that reading is complete, but the scan has work left. `room` means that the stream is waiting for
+   * capacity. The budget cannot yet cover the memory that the receiver will allocate for the message.
    */
-  #state: 'reading' | 'room' | 'settled' = 'reading';
+  #state: 'reading' | 'scanning' | 'room' | 'settled' = 'reading';
 
   constructor(settings: BufferSettings) {
     this.settings = settings;
@@ -90,9 +91,9 @@ export abstract class Hold implements Held {
     this.#done();
   }
 
-  /** Whether reading is waiting for capacity in a budget. */
+  /** Whether reading is paused for the scan, or for capacity in a budget. */
   protected waiting(): boolean {
-    return this.#waiting || this.#state === 'room';
+    return this.#waiting || this.#state === 'scanning' || this.#state === 'room';
   }
 
   protected settled(): boolean {
@@ -115,7 +116,13 @@ export abstract class Hold implements Held {
   }
 
   #done(): void {
-    const { scan, budgets, peer } = this.settings;
+    const { scan, timers, budgets, peer } = this.settings;
+    if (scan.advance()) {
+      this.#state = 'scanning';
+      this.pause();
+      this.#scanTimer = timers.set(0, () => this.#done());
+      return;
+    }
     const bytes = scan.exploit() === undefined ? scan.announcedBytes() : 0;
     this.#state = 'room';
     if (bytes === 0) {
@@ -142,6 +149,7 @@ export abstract class Hold implements Held {
   #settle(): void {
     this.#state = 'settled';
     this.#timer?.clear();
+    this.#scanTimer?.clear();
   }
 }
 

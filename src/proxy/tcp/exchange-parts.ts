@@ -3,8 +3,8 @@ import type { AppHealth } from '../app.ts';
 import type { FenceContext, StreamSettings } from '../contract.ts';
 import type { Timers } from '../timers.ts';
 import type { StreamBudgets } from './budget.ts';
+import type { Md5 } from './packet-scan.ts';
 import type { PeerCache } from './peer-cache.ts';
-import type { Md5 } from './scan.ts';
 
 /** Shared by all exchanges of one fence and direction. */
 export interface ExchangeParts {

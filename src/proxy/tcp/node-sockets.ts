@@ -10,7 +10,7 @@ import { AlertmanagerConnection } from '../tls/alertmanager.ts';
 import { TlsConnection } from '../tls/tls.ts';
 import { Exchange } from './exchange.ts';
 import type { ExchangeParts } from './exchange-parts.ts';
-import { nodeMd5 } from './scan.ts';
+import { nodeMd5 } from './packet-scan.ts';
 import type { SocketOwner, StreamSocket } from './socket.ts';
 import { type Connection, createStreamsOf, type Streams } from './streams.ts';
 

@@ -25,8 +25,9 @@ import { type BufferSettings, type Held, holding } from './buffer.ts';
 import type { ExchangeParts } from './exchange-parts.ts';
 import type { ExchangeRecord } from './exchange-record.ts';
 import { hasMessage } from './header.ts';
+import { PacketScan } from './packet-scan.ts';
 import { type FlowOf, passing } from './relay.ts';
-import { concatenated, createStreamScan, needsScan, PacketScan, type StreamRules, type StreamScan } from './scan.ts';
+import { concatenated, createStreamScan, needsScan, type StreamRules, type StreamScan } from './scan.ts';
 
 const NO_BYTES = new Uint8Array(0);
 /**
@@ -434,7 +435,7 @@ class LateScan implements StreamObserver {
     const { scan, limits } = this.#settings;
     this.#bytes += chunk.length;
     const room = this.#claim.take(weightOf(chunk));
-    if (scan.push(chunk)) this.#finish(scan);
+    if (scan.push(chunk)) this.#finish(this.#settings);
     else if (Math.max(this.#bytes, scan.needsBytes()) > limits.holdBytes) {
       this.#stop();
       this.#onReason('hold_limit');
@@ -447,15 +448,21 @@ class LateScan implements StreamObserver {
 
   end(complete: boolean): void {
     if (this.#settings === undefined) return;
-    const { scan } = this.#settings;
     if (complete) {
-      scan.end();
-      this.#finish(scan);
+      this.#settings.scan.end();
+      this.#finish(this.#settings);
     } else this.#stop();
   }
 
-  #finish(scan: StreamScan): void {
-    this.#stop();
+  /** Completes the scan, even if the stream ends in the meantime. */
+  #finish(settings: BufferSettings): void {
+    const { scan, timers } = settings;
+    this.#settings = undefined;
+    if (scan.advance()) {
+      timers.set(0, () => this.#finish(settings));
+      return;
+    }
+    this.#claim.release();
     const reason = scan.exploit() ?? (scan.announcedBytes() > this.#announcedMax ? 'shield_memory' : undefined);
     if (reason !== undefined) this.#onReason(reason);
   }

@@ -4,14 +4,12 @@
  * scan does no I/O: buffer.ts feeds it.
  */
 
-import { createHash, hash } from 'node:crypto';
 import type { FrameSource } from '../../core/gossip/gossip.ts';
 import type { QuarantineSet } from '../../core/gossip/merge/quarantine.ts';
 import { quarantinePushPull } from '../../core/gossip/merge/quarantine-messages.ts';
 import type { SealOutcome } from '../../core/policy/counters.ts';
 import type { ShieldReason } from '../../core/policy/reason.ts';
 import { createStreamShield, type StreamShield, type StreamShieldLimits } from '../../core/policy/shield.ts';
-import { rewriteDigest } from '../../core/protocol/dskit.ts';
 import type { OpenedSeal } from '../../core/protocol/encryption.ts';
 import {
   type Keyring,
@@ -21,14 +19,11 @@ import {
   sealedStreamBytes,
   sealStream,
 } from '../../core/protocol/encryption.ts';
-import { sameBytes } from '../../core/protocol/label.ts';
-import { DSKIT_DIGEST_BYTES, DSKIT_PACKET_MAX_BYTES, SEALED_STREAM_MAX_BYTES } from '../../core/protocol/limits.ts';
+import { SEALED_STREAM_MAX_BYTES } from '../../core/protocol/limits.ts';
 import { MESSAGE_TYPE } from '../../core/protocol/message-type.ts';
-import { isFencePing } from '../../core/protocol/messages.ts';
 import type { MalformedReason } from '../../core/protocol/reason.ts';
 import { createStreamReader, type StreamReader } from '../../core/protocol/stream-message.ts';
 import type { SealLabels } from '../judge.ts';
-import type { PacketPayload } from '../packets.ts';
 
 const NO_BYTES = new Uint8Array(0);
 
@@ -74,6 +69,15 @@ export abstract class StreamScan {
 
   /** Signals the end of the stream. */
   end(): void {}
+
+  /**
+   * A scan that needs no more bytes may still have work left. This method does the next part of that work, and returns
+   * true if more remains. Call it once per turn of the event loop, so that other gossip is forwarded in between. Asking
+   * for the result earlier does all the remaining work at once.
+   */
+  advance(): boolean {
+    return false;
+  }
 
   /** The exploit that would harm the receiver; undefined if none was found. */
   exploit(): ShieldReason | undefined {
@@ -152,7 +156,7 @@ export abstract class StreamScan {
 }
 
 /** Returns a result that forwards the bytes unchanged. */
-function unchanged(bytes: readonly Uint8Array[]): Released {
+export function unchanged(bytes: readonly Uint8Array[]): Released {
   return { bytes, resealed: false, stripped: 0, dropped: 0 };
 }
 
@@ -222,6 +226,10 @@ class MessageScan extends StreamScan {
 
   override end(): void {
     this.#of.end();
+  }
+
+  override advance(): boolean {
+    return this.#of.advance();
   }
 
   override exploit(): ShieldReason | undefined {
@@ -343,6 +351,12 @@ class PlainScan extends StreamScan {
 }
 
 /**
+ * How many decrypted bytes are scanned in one turn of the event loop. Decompressing 5 MB at once can take half a second,
+ * which is as long as memberlist waits for a ping's response.
+ */
+const SLICE_BYTES = 64 * 1024;
+
+/**
  * Scans an encrypted message (`10 len32 ciphertext`), which must be complete before it can be decrypted. A message that
  * no key decrypts is forwarded unchanged.
  */
@@ -353,6 +367,8 @@ class SealedScan extends StreamScan {
   #bytes = 0;
   #frameBytes: number | undefined;
   #inner: PlainScan | undefined;
+  /** The decrypted bytes that `#inner` has not received yet. */
+  #unscanned: Uint8Array = NO_BYTES;
   #opened: OpenedSeal | undefined;
   #sealed: SealOutcome | undefined;
   #exploit: ShieldReason | undefined;
@@ -380,12 +396,17 @@ class SealedScan extends StreamScan {
     return this.#chunks;
   }
 
+  override advance(): boolean {
+    if (this.#scanNext(SLICE_BYTES)) this.#finished();
+    return this.#unscanned.length > 0;
+  }
+
   override exploit(): ShieldReason | undefined {
-    return this.#exploit ?? this.#inner?.exploit();
+    return this.#exploit ?? this.#finished()?.exploit();
   }
 
   override announcedBytes(): number {
-    return this.#inner?.announcedBytes() ?? 0;
+    return this.#finished()?.announcedBytes() ?? 0;
   }
 
   override needsBytes(): number {
@@ -406,7 +427,7 @@ class SealedScan extends StreamScan {
 
   release({ form }: ReleaseAs): Released {
     const opened = this.#opened;
-    const inner = this.#inner?.release();
+    const inner = this.#finished()?.release();
     const chunks = this.#chunks;
     this.#chunks = [];
     this.#inner = undefined;
@@ -423,6 +444,22 @@ class SealedScan extends StreamScan {
     return { bytes: after.length === 0 ? [sealed] : [sealed, after], resealed: true, stripped, dropped };
   }
 
+  /** Scans up to `maxBytes` more of the decrypted message. Returns true if the rest needs no scanning. */
+  #scanNext(maxBytes: number): boolean {
+    if (this.#inner === undefined || this.#unscanned.length === 0) return true;
+    const slice = this.#unscanned.subarray(0, maxBytes);
+    this.#unscanned = slice.length < this.#unscanned.length ? this.#unscanned.subarray(slice.length) : NO_BYTES;
+    const isDone = this.#inner.push(slice);
+    if (this.#unscanned.length === 0) this.#inner.end();
+    return isDone;
+  }
+
+  /** Returns the scan of the decrypted message, after passing it all remaining bytes. */
+  #finished(): PlainScan | undefined {
+    this.#scanNext(this.#unscanned.length);
+    return this.#inner;
+  }
+
   #open(): void {
     const { label, releaseLabel, shield } = this.#rules;
     const frame = concatenated(this.#chunks);
@@ -432,149 +469,12 @@ class SealedScan extends StreamScan {
       this.#opened = { keyring: this.#keyring, ...seal };
       this.#sealed = seal.form;
       this.#inner = new PlainScan(this.#rules);
-      this.#inner.push(plain);
-      this.#inner.end();
+      this.#unscanned = plain;
+      this.advance();
     } else if (shield && (opened.reason === 'plaintext_empty' || opened.reason === 'padding')) {
       this.#exploit = 'shield_empty_plaintext';
     } else if (opened.reason === 'no_key') this.#sealed = 'no_key';
     // Keep the joined buffer, so that `release` does not have to concatenate the chunks again.
     this.#chunks = [frame];
   }
-}
-
-/** Returns the digest of `bytes` in a buffer that is not reused. */
-export type Md5 = (bytes: Uint8Array) => Uint8Array;
-
-/**
- * Computes MD5 with Node.js. It requests the digest as a string and converts it, because having `hash` return a Buffer
- * costs more than computing the digest.
- */
-export const nodeMd5: Md5 = (bytes) => Buffer.from(hash('md5', bytes, 'binary'), 'binary');
-
-export interface PacketScanOptions {
-  /** The packet's label header as it was received. Empty if it had none. */
-  readonly receivedLabel: Uint8Array;
-  /** The ring's label, encoded by `encodeLabelHeader`. */
-  readonly labelHeader: Uint8Array;
-  readonly md5: Md5;
-  /** Parses the packet after its label (`body`). Called once the packet is complete. */
-  payload(body: Uint8Array): PacketPayload;
-}
-
-/**
- * Scans a dskit packet. dskit sends each packet on a connection of its own, and ends the packet with a FIN. The scan
- * buffers the packet up to that FIN, and then processes it like a datagram (proxy/packets.ts). If the scan modifies the
- * packet, it also updates the packet's digest.
- */
-export class PacketScan extends StreamScan {
-  readonly #options: PacketScanOptions;
-  #chunks: Uint8Array[] = [];
-  #bytes = 0;
-  #payload: PacketPayload | undefined;
-  #body: Uint8Array = NO_BYTES;
-  #digest: Uint8Array = NO_BYTES;
-  #exploit: ShieldReason | undefined;
-  /** The digest that the received packet should have. */
-  #expectedDigest: Uint8Array = NO_BYTES;
-
-  constructor(options: PacketScanOptions) {
-    super();
-    this.#options = options;
-  }
-
-  push(chunk: Uint8Array): boolean {
-    this.#chunks.push(chunk);
-    this.#bytes += chunk.length;
-    return this.malformed() !== undefined;
-  }
-
-  override end(): void {
-    if (this.#digest === NO_BYTES) this.#split();
-    this.#payload = this.#options.payload(this.#body);
-    this.#exploit = this.#payload.findExploit();
-  }
-
-  override isWhole(): boolean {
-    if (this.#bytes < DSKIT_DIGEST_BYTES || this.malformed() !== undefined) return false;
-    this.#split();
-    this.#expectedDigest = md5Of(this.#options, this.#options.receivedLabel, this.#body);
-    return sameBytes(this.#digest, this.#expectedDigest);
-  }
-
-  override packet(): Uint8Array | undefined {
-    return this.#payload === undefined || this.#digest.length < DSKIT_DIGEST_BYTES ? undefined : this.#body;
-  }
-
-  taken(): readonly Uint8Array[] {
-    return this.#chunks;
-  }
-
-  override exploit(): ShieldReason | undefined {
-    return this.#exploit;
-  }
-
-  override malformed(): MalformedReason | undefined {
-    const packetBytes = this.#options.receivedLabel.length + this.#bytes - DSKIT_DIGEST_BYTES;
-    return packetBytes > DSKIT_PACKET_MAX_BYTES ? 'dskit_oversize' : undefined;
-  }
-
-  override isProbe(): boolean {
-    return this.#payload?.isProbe() ?? isFencePing(this.#chunks[0] ?? NO_BYTES);
-  }
-
-  override hasBroadcasts(): boolean {
-    return this.#payload?.hasBroadcasts() ?? true;
-  }
-
-  override isUrgent(): boolean {
-    return this.#payload?.isUrgent() ?? false;
-  }
-
-  override stripBroadcasts(): boolean {
-    return this.#payload?.stripBroadcasts() ?? false;
-  }
-
-  release({ labelled }: ReleaseAs): Released {
-    const body = this.#payload === undefined ? this.#body : this.#payload.rewrite(labelled);
-    if (body === undefined) return { ...unchanged([]), bytes: undefined };
-    const { receivedLabel } = this.#options;
-    const chunks = this.#chunks;
-    const received = this.#body;
-    const receivedDigest = this.#digest;
-    this.#chunks = [];
-    this.#payload = undefined;
-    this.#body = NO_BYTES;
-    this.#digest = NO_BYTES;
-    const label = labelled ? this.#options.labelHeader : NO_BYTES;
-    if (body === received && sameBytes(label, receivedLabel)) return unchanged(chunks);
-    const expectedDigest =
-      this.#expectedDigest.length > 0 ? this.#expectedDigest : md5Of(this.#options, receivedLabel, received);
-    const digest = rewriteDigest(receivedDigest, expectedDigest, md5Of(this.#options, label, body));
-    return unchanged([body, digest]);
-  }
-
-  #split(): void {
-    const all = concatenated(this.#chunks);
-    const digestAt = Math.max(0, all.length - DSKIT_DIGEST_BYTES);
-    this.#body = all.subarray(0, digestAt);
-    this.#digest = all.subarray(digestAt);
-  }
-}
-
-/**
- * If the body is at most this long, it is cheaper to concatenate the label and the body than to pass them to the hash
- * function separately.
- */
-const JOINED_MAX_BYTES = 16 * 1024;
-
-function md5Of({ md5 }: PacketScanOptions, label: Uint8Array, body: Uint8Array): Uint8Array {
-  if (label.length === 0) return md5(body);
-  if (follows(label, body)) return md5(new Uint8Array(body.buffer, label.byteOffset, label.length + body.length));
-  if (body.length <= JOINED_MAX_BYTES) return md5(Buffer.concat([label, body]));
-  return createHash('md5').update(label).update(body).digest();
-}
-
-/** Whether `body` follows `label` in the same memory, as it does if both were read at once. */
-function follows(label: Uint8Array, body: Uint8Array): boolean {
-  return label.buffer === body.buffer && label.byteOffset + label.length === body.byteOffset;
 }

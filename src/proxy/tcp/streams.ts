@@ -11,9 +11,9 @@ import { NODE_TIMERS, type Timers } from '../timers.ts';
 import { AnnouncedBudget, HoldBudget, type StreamBudgets } from './budget.ts';
 import { Exchange } from './exchange.ts';
 import type { ExchangeParts } from './exchange-parts.ts';
+import { type Md5, nodeMd5 } from './packet-scan.ts';
 import { INSPECTED_PACKET_MAX_BYTES } from './payload.ts';
 import { createPeerCache } from './peer-cache.ts';
-import { type Md5, nodeMd5 } from './scan.ts';
 import { type SlotProgress, Slots } from './slots.ts';
 import { type Resettable, reset, type StreamSocket } from './socket.ts';
 

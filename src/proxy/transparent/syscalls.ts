@@ -5,7 +5,7 @@
 import { openSync } from 'node:fs';
 import { constants, endianness } from 'node:os';
 import { StartError } from '../contract.ts';
-import type { Md5 } from '../tcp/scan.ts';
+import type { Md5 } from '../tcp/packet-scan.ts';
 import { POD_LAYOUT } from './kernel/layout.ts';
 
 /** An IP version. */

@@ -16,6 +16,7 @@ import {
   exchange,
   FOREIGN,
   fenceTo,
+  handTimers,
   makeContext,
   OWN,
   PEER,
@@ -455,6 +456,39 @@ t.test('at observe an exploit inside an encrypted stream is counted, and passes'
   t.strictSame(rejected(got.made.reading()), {});
   matches(t, got.made.rejections, [{ reason: 'shield_bad_version', wouldRejectAt: 'accept' }]);
   t.equal(got.made.rejections.length, 1);
+});
+
+t.test('a large encrypted message is scanned in slices, up to its last row', async (t) => {
+  const rows = Array.from({ length: 5_000 }, (_, i) => row(`member-${i}`));
+  const nodes = [...rows, row('last', { Vsn: Uint8Array.of(1, 5) })];
+  const harmful = sealed(encodePushPull({ join: true, nodes, userState: STATE }), 'empty');
+  for (const [stage, direction] of [
+    ['accept', 'inbound'],
+    ['accept', 'outbound'],
+    ['observe', 'inbound'],
+  ] as const) {
+    const what = `${direction} at ${stage}`;
+    const made = withInside(makeContext({ stage }), { keyring: () => KEYS });
+    const timers = handTimers();
+    let slices = 0;
+    const set: typeof timers.set = (ms, fire) => {
+      if (ms === 0) slices++;
+      return timers.set(ms, fire);
+    };
+    const [request, answer] = direction === 'inbound' ? [harmful, Buffer.from('bye')] : [pushPull(['me']), harmful];
+    const { fence } = await fenceTo(t, made, startRecorder(answerAtEnd([answer])), { direction, timers: { set } });
+    const dialler = await dial(fence.port);
+    await sendAll(dialler, [request]);
+    await until('the scan to pause', () => slices > 0);
+    if (stage === 'observe') await fence.idle();
+    t.strictSame(made.rejections, [], `${what}: the first turn does not reach the last row`);
+    for (let turn = 0; turn < slices; turn++) timers.pass(0);
+    await dialler.ended();
+    matches(t, made.rejections, [{ reason: 'shield_bad_version' }], what);
+    t.ok(slices >= 4, `${what}: ${harmful.length} bytes took ${slices} more turns`);
+    if (stage === 'observe') continue;
+    t.equal(direction === 'inbound' ? fence.dials() : dialler.received().length, 0, `${what}: the app gets nothing`);
+  }
 });
 
 t.test('the largest user state passes at the default bounds: plain, packed, encrypted, and stripped', async (t) => {

@@ -11,14 +11,8 @@ import { createKeyring } from '../../../src/core/protocol/encryption.ts';
 import { encodeLabelHeader } from '../../../src/core/protocol/label.ts';
 import { encodePushPull } from '../../../src/core/protocol/messages.ts';
 import type { PacketPayload } from '../../../src/proxy/packets.ts';
-import {
-  createStreamScan,
-  needsScan,
-  nodeMd5,
-  PacketScan,
-  type StreamRules,
-  type StreamScan,
-} from '../../../src/proxy/tcp/scan.ts';
+import { nodeMd5, PacketScan } from '../../../src/proxy/tcp/packet-scan.ts';
+import { createStreamScan, needsScan, type StreamRules, type StreamScan } from '../../../src/proxy/tcp/scan.ts';
 import { row } from '../../core/gossip/frames.ts';
 import { otherPods, podAt } from '../../core/gossip/merge/pods.ts';
 import { matches } from '../../matches.ts';

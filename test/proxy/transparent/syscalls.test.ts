@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto';
 import fc from 'fast-check';
 import t from 'tap';
 import { formatAddress, parseAddress } from '../../../src/core/protocol/address.ts';
-import { nodeMd5 } from '../../../src/proxy/tcp/scan.ts';
+import { nodeMd5 } from '../../../src/proxy/tcp/packet-scan.ts';
 import {
   readSockaddr,
   SOCKADDR_IN_BYTES,
