@@ -17,8 +17,11 @@ import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
 const skip = requireTools([...LAB_TOOLS, 'go']);
 /** dskit probes one member every five seconds, and gossip takes its turn. Whom it misses by chance learns by a push/pull, in 30 s or in 60. */
 const GOSSIP_MS = 90_000;
-/** A probe round, the suspicion (four rounds of five seconds once two others confirm it) and its news. */
-const BURY_MS = 90_000;
+/**
+ * A member can miss the broadcast that another member is dead. It then waits for its own probe, and for a suspicion
+ * that nobody confirms. With dskit's settings, memberlist ends such a suspicion after 120 s.
+ */
+const BURY_MS = 60_000 + 120_000;
 const HOLD_MS = 12_000;
 
 t.setTimeout(600_000);
