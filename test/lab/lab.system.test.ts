@@ -53,3 +53,18 @@ t.test('a lab', { skip: requireTools(['root', 'ip', 'setpriv']) }, async (t) => 
   t.notOk(left.running(), 'closing kills what runs');
   for (const name of namespaces) t.notOk(existsSync(`/run/netns/${name}`), `${name} is gone`);
 });
+
+t.test('a removed host stops answering', { skip: requireTools(['root', 'ip', 'setpriv']) }, async (t) => {
+  const lab = createLab({ name: 'removed' });
+  t.teardown(() => lab.close());
+  const [server, client] = [lab.addHost('server'), lab.addHost('client')];
+  const neverReads =
+    "require('node:net').createServer({ pauseOnConnect: true }, () => {}).listen(7946, () => console.log('up'))";
+  await server.spawn(process.execPath, ['-e', neverReads]).waitFor(/^up$/);
+  // The unsent data keeps the client's namespace alive after its process has been killed.
+  const writes = `const s = require('node:net').connect(7946, '${server.ipv4}', () => { s.write(Buffer.alloc(9e6)); console.log('sent'); })`;
+  await client.spawn(process.execPath, ['-e', writes]).waitFor(/^sent$/);
+  await client.remove();
+  const connects = `require('node:net').connect(7946, '${client.ipv4}').on('error', (e) => console.log(e.code))`;
+  matches(t, server.exec(process.execPath, ['-e', connects]), /EHOSTUNREACH/);
+});

@@ -142,6 +142,7 @@ export function createLab({ name }: { readonly name: string }): Lab {
       else plugIn(namespace, bridge, `p${number}`, addresses, options.mtu ?? 1500);
       const host = createHost(hostName, namespace, addresses, sharedDist, () => {
         hosts.delete(hostName);
+        unplug(bridge, `p${number}`);
         forgetNeighbours();
       });
       hosts.set(hostName, host);
@@ -198,6 +199,15 @@ function plugIn(namespace: string, bridge: string, port: string, { ipv4, ipv6 }:
     ...(ipv6 === false ? [] : [`addr add ${ipv6}/64 dev eth0 nodad`]),
     'link set eth0 up',
   ]);
+}
+
+/** Unclosed connections keep a deleted namespace alive. On the bridge, it would keep answering for its addresses. */
+function unplug(bridge: string, port: string): void {
+  try {
+    ip('-n', bridge, 'link', 'set', port, 'nomaster');
+  } catch {
+    // The port was deleted with the namespace, or the host had a link of its own.
+  }
 }
 
 /** The processes that hosts have started. A gateway enters other hosts for moments, and must not be killed with them. */
