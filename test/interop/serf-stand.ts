@@ -26,7 +26,9 @@ export async function buildStand(t: Test, family: Family): Promise<Stand> {
   const addresses = (cluster: string) => hosts.filter(({ name }) => name.startsWith(cluster)).map((h) => h[family]);
   const a = transparentConfig({ cluster: 'a', stage: 'enforce', cidrs: addresses('a'), whenDown: 'closed' });
   const b = transparentConfig({ cluster: 'b', stage: 'accept', cidrs: addresses('b') });
-  const c = transparentConfig({ cluster: 'c', stage: 'enforce', cidrs: [] });
+  // Ten seconds after a lone app's failed join, its fence probes the peer to find the cause. Those probes would be
+  // counted among the rejections that the tests expect. A fence that inspects no gossip does not send them.
+  const c = transparentConfig({ cluster: 'c', stage: 'enforce', cidrs: [], limits: { inspectBytesPerSecond: 0 } });
   const fence = (name: string, config: object) => lab.host(name).fence(config);
   const [a1, a2, a3, b1, stray] = await Promise.all([
     fence('a1', a),

@@ -10,6 +10,7 @@ export interface TransparentConfig {
   /** Which address the app sees on TCP. */
   readonly tcpSource?: 'peer' | 'pod';
   readonly whenDown?: 'closed';
+  readonly limits?: object;
 }
 
 /** One transparent fence for an app that predates labels, on a ring whose bare members send none. */
@@ -20,9 +21,10 @@ export function transparentConfig({
   port = 7946,
   tcpSource = 'peer',
   whenDown,
+  limits: more,
 }: TransparentConfig): object {
   // However long a busy machine takes between two tries of a foreigner, it is known for one.
-  const limits = { foreignEvidence: '10m' };
+  const limits = { foreignEvidence: '10m', ...more };
   const where = { transparent: { port, tcpSource, whenDown }, admit: { cidrs } };
   return { fences: [{ name: cluster, cluster, stage, wire: 'none', ...where, limits }] };
 }
