@@ -89,7 +89,7 @@ export const GROUPS: readonly Group[] = [
     tier: 'long',
     title: 'long tests with real members',
     paths: /^test\/long\//,
-    jobs: 4,
+    jobs: 3,
     timeoutMinutes: 60,
   },
   {
