@@ -218,6 +218,25 @@ t.test('a firewall rule blocks a fence that knows no members', { skip }, async (
   t.notOk(lists(ours.host, 'members', peer.host.ipv4), 'the fence has not seen a member table');
 });
 
+t.test('a blocked fence does not report its running app as down', { skip }, async (t) => {
+  const lab = openLab(t);
+  const [ours, peer] = await Promise.all([startAnswering(lab.addHost('ours')), startAnswering(lab.addHost('peer'))]);
+  const fence = await ours.host.fence(config('enforce', ON_HOST, { connect: '100ms' }), { until: 'ready' });
+  ours.host.exec('nft', [AGAINST_SPOOFING]);
+  await ours.udp(peer.host.ipv4, 20);
+  await notReady(fence, /firewall drops packets on lo/);
+  const connections = 3;
+  for (let i = 0; i < connections; i++) {
+    await peer.tcp(ours.host.ipv4, 20, { prefix: `${OWN}08` });
+    t.equal(await fence.metric('app_up'), 1);
+  }
+  t.equal(
+    await fence.metric('overload_dropped_total', { reason: 'app_unreachable' }),
+    connections,
+    'no connection reached the app',
+  );
+});
+
 t.test('refusals', { skip }, async (t) => {
   const lab = openLab(t);
   const host = lab.addHost('ours');

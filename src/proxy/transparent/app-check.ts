@@ -39,7 +39,7 @@ export class AppCheck {
   start(clock: Clock): () => void {
     void this.check();
     return every(clock, CHECK_MS, () => {
-      const isUp = this.#isListening() && this.#health.up() === true;
+      const isUp = this.isListening() && this.#health.up() === true;
       if (!isUp || ++this.#skipped > CHECKS_SKIPPED_WHILE_UP) void this.check();
     });
   }
@@ -50,6 +50,11 @@ export class AppCheck {
       this.#pending = undefined;
     });
     return this.#pending;
+  }
+
+  /** Whether the app was listening at the last check. */
+  isListening(): boolean {
+    return this.#listeners.app === 'fenced' || this.#listeners.app === 'unfenced';
   }
 
   /** Whether the last check found no listener at all on the port. */
@@ -80,7 +85,7 @@ export class AppCheck {
     const before = this.#listeners;
     this.#listeners = this.#evaluate(sockets);
     this.#isPortClosed = sockets.length === 0;
-    if (this.#isListening()) this.#health.connected();
+    if (this.isListening()) this.#health.connected();
     else this.#health.failed(`nothing listens on TCP port ${port}`);
     const { wrongUid } = this.#listeners;
     if (wrongUid === before.wrongUid) return;
@@ -94,10 +99,6 @@ export class AppCheck {
     // Packets from the gossip port are intercepted whatever their uid. Each one sets `appSeals` to true or false.
     const hasGossiped = this.#health.up() === true || appSeals(this.#context) !== undefined;
     return evaluateListeners({ sockets, uid, appUid, hasGossiped }, this.#listeners);
-  }
-
-  #isListening(): boolean {
-    return this.#listeners.app === 'fenced' || this.#listeners.app === 'unfenced';
   }
 
   #wrongUserText(): string | undefined {

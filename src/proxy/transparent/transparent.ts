@@ -184,7 +184,8 @@ export function createTransparentPath(
       });
     },
     counts,
-    appUp: () => health.up(),
+    // While gossip is blocked, the fence's connections to the app fail even though the app is running.
+    appUp: () => (blockage === undefined ? health.up() : app.isListening()),
     isPortClosed: () => app.isPortClosed(),
     whyBypassed: () => app.whyBypassed(),
     isPortClosedNow() {
