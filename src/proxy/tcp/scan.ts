@@ -351,8 +351,8 @@ class PlainScan extends StreamScan {
 }
 
 /**
- * How many decrypted bytes are scanned in one turn of the event loop. Decompressing 5 MB at once can take half a second,
- * which is as long as memberlist waits for a ping's response.
+ * How many decrypted bytes are scanned in one turn of the event loop. Decompressing 5 MB at once can take half a
+ * second, which is as long as memberlist waits for a ping's response.
  */
 const SLICE_BYTES = 64 * 1024;
 
