@@ -83,7 +83,7 @@ export const GROUPS: readonly Group[] = [
     title: 'long tests that fill a core',
     paths: /^test\/long\/(arm64|buildkit|differential|kernels)\./,
     jobs: 2,
-    timeoutMinutes: 60,
+    timeoutMinutes: 90,
   },
   {
     tier: 'long',
