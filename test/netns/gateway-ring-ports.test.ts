@@ -9,6 +9,8 @@ import { digest, startMember, until } from './transparent-kit.ts';
 
 const skip = requireTools([...LAB_TOOLS, 'setcap']);
 const LABEL_HEADER = `f40b${Buffer.from('red.default').toString('hex')}`;
+/** The stream that the app sends, with or without the label. The fence's own pings arrive at the same port. */
+const APP_STREAM = new RegExp(`^tcp \\S+ \\d+ (${digest('08', 100)}|${digest(`${LABEL_HEADER}08`, 100)}) `);
 
 function remotePod(host: Host, port: number, release = 'red'): LabPod {
   return { host, name: host.name, release, node: 'another', annotations: { 'ringfence.dev/port': `${port}` } };
@@ -23,7 +25,7 @@ t.test('a ring whose pods gossip on different ports', { skip }, async (t) => {
   const local: LabPod = { host: old, name: 'old', release: 'red' };
   const [from, to] = await Promise.all([startMember(old), startMember(moved, 7947)]);
   const isLabelled = async (message: string): Promise<void> => {
-    const received = await to.gets(/^tcp /, () => from.tcp(moved.ipv4, 100, { port: '7947' }));
+    const received = await to.gets(APP_STREAM, () => from.tcp(moved.ipv4, 100, { port: '7947' }));
     matches(t, received, containing(digest(`${LABEL_HEADER}08`, 100)), message);
   };
   const list = (...what: string[]): string => old.exec('nft', ['list', ...what]);
