@@ -2,6 +2,7 @@
 import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { getPriority } from 'node:os';
 import { basename, join } from 'node:path';
 
 const BUILDS = join(import.meta.dirname, '..', '..', '..', 'build', 'kubernetes');
@@ -22,7 +23,9 @@ export function buildProgram(name: string, folder: string, source: string, linke
   mkdirSync(BUILDS, { recursive: true });
   const build = ['go', 'build', '-buildvcs=false', '-trimpath', `-ldflags=-s -w ${linkerFlags}`, '-o', `${target}.new`];
   const once = '[ -e "$0" ] || { "$@" && mv "$0.new" "$0"; }';
-  execFileSync('flock', [join(BUILDS, `${name}.lock`), 'sh', '-c', once, target, ...build, source], {
+  // The caller may have raised its priority. A compiler that inherited it would starve the rings of other tests.
+  const nice = ['nice', '-n', `${Math.max(0, -getPriority())}`];
+  execFileSync('flock', [join(BUILDS, `${name}.lock`), ...nice, 'sh', '-c', once, target, ...build, source], {
     cwd: folder,
     env: { ...process.env, GOTOOLCHAIN: 'local', GOWORK: 'off', GOFLAGS: '' },
     stdio: ['ignore', 'inherit', 'inherit'],
