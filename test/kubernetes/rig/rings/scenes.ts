@@ -38,7 +38,7 @@ export function install(t: Test, cluster: Cluster): Promise<void> {
 /** As `helm upgrade` does it. `auto` is to end at `enforce`. */
 export function setStage(t: Test, cluster: Cluster, stage: Stage | 'auto'): Promise<void> {
   return losingNobody(t, cluster, async () => {
-    for (const node of cluster.nodes) await handOver(t, cluster, node, stage === 'auto' ? AUTO : { stage });
+    for (const node of cluster.nodes) await inTurn(() => handOver(t, cluster, node, stage === 'auto' ? AUTO : { stage }));
     await reachStage(cluster, stage === 'auto' ? 'enforce' : stage);
   });
 }
@@ -172,12 +172,13 @@ export function updateUnderLoad(t: Test, cluster: Cluster, updates: number): Pro
       isOver = true;
     }
   };
-  return losingNobody(t, cluster, async () => {
+  const play = async () => {
     await Promise.all([update(), ...oneOfEachRing(cluster, node).map(load)]);
     // A gateway that ends cuts the connections that it still carries.
     const failed = exchanges.filter((ok) => !ok).length;
     t.ok(failed < exchanges.length / 4, `${failed} of ${exchanges.length} push/pulls failed`);
-  });
+  };
+  return inTurn(() => losingNobody(t, cluster, play));
 }
 
 /** As the chart's hook does it. */
@@ -205,12 +206,12 @@ function oneOfEachRing(cluster: Cluster, node: Node): readonly [Pod, Pod] {
   return RELEASES.map((release) => cluster.pods(release).find((pod) => pod.node === node)) as [Pod, Pod];
 }
 
-let lastStart: Promise<void> = Promise.resolve();
+let lastTurn: Promise<void> = Promise.resolve();
 
-/** One at a time in all clusters of the process: gateways that start together would starve each other. */
-function inTurn(start: () => Promise<void>): Promise<void> {
-  lastStart = lastStart.then(start, start);
-  return lastStart;
+/** Runs one task at a time across all clusters, because gateways that start together starve each other of CPU. */
+function inTurn(task: () => Promise<void>): Promise<void> {
+  lastTurn = lastTurn.then(task, task);
+  return lastTurn;
 }
 
 async function startGateway({ gateway, host }: Node, settings?: object): Promise<void> {
@@ -222,7 +223,7 @@ async function startGateway({ gateway, host }: Node, settings?: object): Promise
 /** As a DaemonSet with `maxSurge`: the old gateway is ended as soon as the new one says that it is ready. */
 async function handOver(t: Test, cluster: Cluster, node: Node, settings?: object): Promise<void> {
   const old = node.gateway.process();
-  await inTurn(() => startGateway(node, settings));
+  await startGateway(node, settings);
   const [{ fences }] = await Promise.all([statusOf(node), old.kill('SIGTERM')]);
   t.equal(fences.length, cluster.pods().filter((pod) => pod.node === node).length, 'a ready gateway guards every pod');
   t.equal(await old.exited(), 0, 'the old one ends well', { log: old.lines().slice(-10) });
