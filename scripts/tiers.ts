@@ -108,7 +108,7 @@ export function groupOf(file: string): Group {
 }
 
 /** Two of these together fill two cores, so only one runs at a time. */
-export const HEAVY = /^test\/(long\/(adoption-|encryption\.)|kubernetes\/rig\/(rings|sidecar)\/)/;
+export const HEAVY = /^test\/(long\/(adoption-|encryption\.)|kubernetes\/rig\/(rings\/|sidecar\/|tenants\.))/;
 
 /** These take long. They start first, so that the run does not end with one of them running alone. */
 const STARTS_FIRST = [

@@ -38,7 +38,8 @@ export function install(t: Test, cluster: Cluster): Promise<void> {
 /** As `helm upgrade` does it. `auto` is to end at `enforce`. */
 export function setStage(t: Test, cluster: Cluster, stage: Stage | 'auto'): Promise<void> {
   return losingNobody(t, cluster, async () => {
-    for (const node of cluster.nodes) await inTurn(() => handOver(t, cluster, node, stage === 'auto' ? AUTO : { stage }));
+    for (const node of cluster.nodes)
+      await inTurn(() => handOver(t, cluster, node, stage === 'auto' ? AUTO : { stage }));
     await reachStage(cluster, stage === 'auto' ? 'enforce' : stage);
   });
 }
@@ -102,7 +103,7 @@ export function loseApiServer(t: Test, cluster: Cluster): Promise<void> {
     await untilApiProblem(cluster, /returned HTTP 401/);
     cluster.setApi('away');
     await sleep(WATCH_MS);
-    await handOver(t, cluster, node);
+    await inTurn(() => handOver(t, cluster, node));
     await untilApiProblem(cluster, /cannot be reached/);
     const [[red, blue], [farRed]] = [oneOfEachRing(cluster, node), oneOfEachRing(cluster, other)];
     t.ok(await red.app.join(farRed.app), 'gossip leaves the node');
