@@ -111,9 +111,13 @@ t.test('with a state file members without fences stay, and a new tenant stays ou
     const seen = await Promise.all([one, two, three].map((peer) => peer.members()));
     return seen.some((names) => names.includes('four')) ? `${seen.join('; ')}` : undefined;
   });
-  // Only now: those without a fence would have told whoever has the address of a member that they miss.
+  // For 30 s, members still gossip to a dead member's address. Only a fence can prevent that, so the members without
+  // one are blocked from the address. Any gossip that the new tenant receives has then passed the fence.
+  const block = `chain out { type filter hook output priority 0; ip daddr ${four.host.ipv4} drop; }`;
+  for (const { host } of [two, three]) host.exec('nft', [`table ip block { ${block}; }`]);
   const thief = await startMember(lab, lab.addHost('thief', { ipv4: four.host.ipv4 }), OLD);
   matches(t, await thief.command(`join ${one.endpoint}`), { ok: false }, 'it is told nothing of the ring');
+  matches(t, await one.command('announce'), { ok: true }, 'the fenced member has something to gossip about');
   await goesOn(t, [one, two, three]);
   t.strictSame(await thief.members(), ['thief']);
 });

@@ -219,6 +219,8 @@ func obey(list *memberlist.Memberlist, d *delegate, words []string) (map[string]
 		return d.ear.heard(), nil
 	case "leave":
 		return nil, list.Leave(5 * time.Second)
+	case "announce":
+		return nil, list.UpdateNode(5 * time.Second)
 	case "ping":
 		return ping(list, args[0])
 	case "addkey", "usekey", "removekey":
