@@ -56,6 +56,8 @@ t.test('the status names the port, and the annotation that it gives moves the fe
   const [, name = '', value = ''] = /(ringfence\.dev\/port): "(\d+)"/.exec(text) ?? [];
   await gateway.setPods(podsWith({ [name]: value }));
   await t.resolves(farApp.waitFor(/^got 244$/), 'the fence adds the cluster label');
+  // The gateway caches the overview for at least a second.
+  await until('the verdict changes', async () => (await verdictOf('loki.default'))?.code !== 'gossip_port_differs');
   const overview = JSON.stringify(await gateway.get('/api/v1/overview'));
   for (const code of ['gossip_port_differs', 'second_port_unfenced']) lacks(t, overview, code);
 });
