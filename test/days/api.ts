@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import type { Test } from 'tap';
 import { type Cluster, waitUntil } from '../kubernetes/rig/nodes/cluster.ts';
+import { type Signal, signalContainer } from '../kubernetes/rig/nodes/signals.ts';
 import type { KubernetesObject } from '../kubernetes/rig/tools.ts';
 
 const ANSWER_WITHIN_MS = 15_000;
@@ -58,6 +59,6 @@ export const nodeOf = ({ spec }: KubernetesObject): 1 | 2 => (spec.nodeName === 
 export const containerOf = ({ status }: KubernetesObject): string =>
   status.containerStatuses?.[0].containerID?.replace('containerd://', '') ?? '';
 
-export async function signal(cluster: Cluster, pod: KubernetesObject, name: 'KILL' | 'STOP' | 'CONT'): Promise<void> {
-  await cluster.onNode(nodeOf(pod), 'ctr', '-n', 'k8s.io', 'tasks', 'kill', '-s', name, containerOf(pod));
+export function signal(cluster: Cluster, pod: KubernetesObject, name: Signal): Promise<void> {
+  return signalContainer(cluster, nodeOf(pod), containerOf(pod), name);
 }

@@ -4,6 +4,7 @@ import { type Pod, startCluster, waitUntil } from '../kubernetes/rig/nodes/clust
 import * as gateways from '../kubernetes/rig/nodes/gateways.ts';
 import * as rings from '../kubernetes/rig/nodes/rings.ts';
 import { scene, startRings } from '../kubernetes/rig/nodes/scene.ts';
+import { gatewaySignaller } from '../kubernetes/rig/nodes/signals.ts';
 import { requireNodes } from '../lab/tools.ts';
 
 const skip = requireNodes();
@@ -20,24 +21,12 @@ t.test('the ring becomes whole', { skip }, async (t) => {
   await gateways.createNamespace(cluster);
   await gateways.install(cluster, version, ...gateways.QUICK_CLIMB);
   const { node } = (await rings.memberPods(cluster)).find(({ name }) => name === POD) as Pod;
-  /** The function that it resolves with lets the gateway go on. */
+  /** Resolves with a function that resumes the gateway. */
   const freezeGateway = async () => {
-    const { name } = (await cluster.pods('ringfence', 'app.kubernetes.io/name=ringfence')).find(
-      (pod) => pod.node === node,
-    ) as Pod;
-    const id = await cluster.run(
-      'kubectl',
-      'get',
-      'pod',
-      '-n',
-      'ringfence',
-      name,
-      '-o=jsonpath={.status.containerStatuses[0].containerID}',
-    );
-    const send = (signal: string) =>
-      cluster.onNode(node, 'ctr', '-n', 'k8s.io', 'task', 'kill', '-s', signal, id.replace('containerd://', ''));
-    await send('SIGSTOP');
-    return () => send('SIGCONT');
+    const pods = await cluster.pods('ringfence', 'app.kubernetes.io/name=ringfence');
+    const signal = await gatewaySignaller(cluster, pods.find((pod) => pod.node === node) as Pod);
+    await signal('STOP');
+    return () => signal('CONT');
   };
   const joins = () =>
     [...rings.memberLogs(cluster).values()]

@@ -9,6 +9,7 @@ import * as gateways from '../kubernetes/rig/nodes/gateways.ts';
 import { ringName, waitFor } from '../kubernetes/rig/nodes/ring-objects.ts';
 import { FENCED, NAMESPACE, prepareRings, type Ring } from '../kubernetes/rig/nodes/rings.ts';
 import { scene, startRings } from '../kubernetes/rig/nodes/scene.ts';
+import { gatewaySignaller } from '../kubernetes/rig/nodes/signals.ts';
 import { RELEASE_0_1 } from '../lab/dist.ts';
 import { installPackage } from '../lab/package.ts';
 import { requireNodes } from '../lab/tools.ts';
@@ -184,9 +185,7 @@ async function expectDashboard(t: Test, cluster: Cluster, user: User): Promise<v
 async function loseGateway(t: Test, cluster: Cluster, user: User, image: string): Promise<void> {
   const kubectl = (...args: string[]) => cluster.run('kubectl', '-n', 'ringfence', ...args);
   const [down, other] = (await cluster.pods('ringfence', 'app.kubernetes.io/name=ringfence')) as [Pod, Pod];
-  const id = await kubectl('get', 'pod', down.name, '-o=jsonpath={.status.containerStatuses[0].containerID}');
-  const signal = (name: string) =>
-    cluster.onNode(down.node, 'ctr', '-n', 'k8s.io', 'tasks', 'kill', '-s', name, id.replace('containerd://', ''));
+  const signal = await gatewaySignaller(cluster, down);
   const turnOffFiltering = async (ring: Ring) => {
     const result = await user.run('stage', 'observe', '--force', '--ring', ringName(ring));
     const stderr = RegExp(`^Using context oncall, .*/${other.name} [^]*FAILED`);

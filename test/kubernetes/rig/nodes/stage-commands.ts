@@ -2,6 +2,7 @@
 import type { Cluster, Pod } from './cluster.ts';
 import { ringName } from './ring-objects.ts';
 import { FENCED, type Ring } from './rings.ts';
+import { gatewaySignaller } from './signals.ts';
 
 const kubectl = (cluster: Cluster, ...args: readonly string[]) => cluster.run('kubectl', '-n', 'ringfence', ...args);
 
@@ -24,9 +25,7 @@ export async function leaderAndOther(cluster: Cluster): Promise<readonly [Pod, P
  * It is then killed, so that it never reads the request and the kubelet restarts it.
  */
 export async function missEmergencyCommand(cluster: Cluster, asked: Pod, late: Pod): Promise<readonly string[]> {
-  const id = await kubectl(cluster, 'get', 'pod', late.name, '-o=jsonpath={.status.containerStatuses[0].containerID}');
-  const signal = (name: string) =>
-    cluster.onNode(late.node, 'ctr', '-n', 'k8s.io', 'tasks', 'kill', '-s', name, id.replace('containerd://', ''));
+  const signal = await gatewaySignaller(cluster, late);
   await signal('STOP');
   const outputs = await Promise.all(
     FENCED.map((ring) => stageAt(cluster, asked, ring, 'observe', '--fleet', '--force').catch(String)),
