@@ -80,6 +80,8 @@ export interface RunningContainer extends LabProcess {
   spawn(...command: readonly string[]): LabProcess;
   /** Whether its first process exists yet. */
   hasStarted(): boolean;
+  /** The path of the symbolic link to the network namespace of its first process. */
+  initNetworkLink(): string;
   /** Signals its first process, unless that has ended. */
   signal(name: 'TERM' | 'KILL'): Promise<void>;
 }
@@ -144,6 +146,7 @@ export function startContainer(image: Image, container: Container, place: Place)
     launchedMs: Date.now(),
     spawn: (...command) => call('exec', id, ...command),
     hasStarted: () => existsSync(pidFile),
+    initNetworkLink: () => `/proc/${running.pid}/root/proc/${readFileSync(pidFile, 'utf8')}/ns/net`,
     async signal(name) {
       if (running.running()) await call('kill', id, name).exited();
     },

@@ -1,11 +1,12 @@
 /** The image of the Dockerfile in both of its uses: a gateway as the chart runs it, and a sidecar as it is injected. */
 import { execFileSync } from 'node:child_process';
-import { chownSync, existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
+import { chownSync, existsSync, readdirSync, readFileSync, readlinkSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { shippedPackages } from '../../../scripts/release/packages.ts';
 import { removalOf } from '../../../src/commands/check/removal.ts';
 import { injectPod, type Patched } from '../../../src/modes/sidecar/inject.ts';
+import { PROBE_EVERY_MS } from '../../../src/proxy/transparent/kernel/port-watch-rules.ts';
 import { copyDist } from '../../lab/dist.ts';
 import { API_URL, startGateway } from '../../lab/gateway.ts';
 import { createLab } from '../../lab/lab.ts';
@@ -13,12 +14,23 @@ import { LAB_TOOLS, requireTools } from '../../lab/tools.ts';
 import { lacks, matches, startingWith } from '../../matches.ts';
 import { member, OPTIONS } from '../../modes/sidecar/pods.ts';
 import { config, FOREIGN, type Member, startMember, until } from '../../netns/transparent-kit.ts';
-import { type Container, type PodSpec, startContainer } from './container.ts';
+import { type Container, type PodSpec, type RunningContainer, startContainer } from './container.ts';
 import { openImage, pathsInLayers } from './image.ts';
 import { renderChart } from './tools.ts';
 
 const skip = requireTools([...LAB_TOOLS, 'setcap', 'go', 'k8s.io modules', 'buildah', 'iptables-legacy']);
 const UID = 7946;
+
+/** A gateway enters each pod at least every PROBE_EVERY_MS. */
+const SAMPLE_MS = PROBE_EVERY_MS + 1_000;
+
+/** Samples the network namespace of the container's PID 1, which is the one that `runc exec` joins. */
+function networksOf(container: RunningContainer): Set<string> {
+  const link = container.initNetworkLink();
+  const networks = new Set<string>();
+  for (const endMs = performance.now() + SAMPLE_MS; performance.now() < endMs; ) networks.add(readlinkSync(link));
+  return networks;
+}
 
 /** The programs that the manual promises, from the first column of its table. */
 function documentedPrograms(): string[] {
@@ -136,6 +148,7 @@ t.test('the image', { skip }, async (t) => {
         },
       );
 
+    t.strictSame(pod.containers[0].command?.slice(-image.entrypoint.length), image.entrypoint);
     const init = run(pod.initContainers[0], state);
     t.equal(await init.exited(), 0, init.lines().join('\n'));
     t.equal(statSync(state).uid, UID);
@@ -159,9 +172,11 @@ t.test('the image', { skip }, async (t) => {
     } finally {
       t.comment(gateway.process().lines().join('\n'));
     }
+    t.equal(networksOf(container).size, 1, "`kubectl exec` never lands in a member's network namespace");
     await a2.gets(/^udp /, () => a1.udp(a2.host.ipv4, 100));
     t.strictSame(await b1.during(() => a1.udp(b1.host.ipv4, 100)), [], 'another ring');
-    const capabilities = container.exec('grep', '^Cap[PE]', '/proc/1/status');
+    const gatewayPid = container.exec('cat', '/proc/1/task/1/children').trim();
+    const capabilities = container.exec('grep', '^Cap[PE]', `/proc/${gatewayPid}/status`);
     matches(t, capabilities, /CapPrm:\s+0+203000\nCapEff:\s+0+202000/, 'NET_ADMIN is permitted, and not effective');
     await until('the state file', () => statSync(join(state, 'state.json')).uid === UID);
 
@@ -177,7 +192,8 @@ t.test('the image', { skip }, async (t) => {
     matches(t, container.exec(...open, '--ring', 'tempo.default'), /observe/);
 
     const isBare = () => lacks(t, a1.host.exec('nft', ['list', 'ruleset']), /ringfence/);
-    await gateway.process().kill();
+    await container.signal('TERM');
+    t.equal(await container.exited(), 0, 'SIGTERM reaches the gateway, which shuts down cleanly');
     const all = `${first}${mount(a2)}touch ${netns}/left-over`;
     const remover: PodSpec = chart.find('DaemonSet', 'ringfence-remover').spec.template.spec;
     const remove = run(remover.initContainers[0], state, all);

@@ -74,7 +74,7 @@ export function openToolShell(launcher: readonly string[], timeoutMs = TOOL_TIME
     run(command, toolArgs, input) {
       if (failure !== undefined) return Promise.resolve(failure);
       // The `timeout` tool enforces the time limit. A timer in this process could only kill the whole shell, which
-      // would leave orphaned processes. Nothing reaps orphans if Node.js is PID 1 in the container.
+      // would leave orphaned processes. Nothing in the container reaps orphans.
       child.stdin?.write(scriptOf(['timeout', `${timeoutMs / 1_000}`, command, ...toolArgs], input));
       return new Promise((resolve) => waiting.push(resolve));
     },
