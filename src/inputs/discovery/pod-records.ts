@@ -2,8 +2,8 @@
  * A gateway's record of member pods by UID, which tells its fences whether the holder of an allowance still exists.
  *
  * A pod also leaves the watch if its Kubernetes labels change, and a pod that is deleted while the watch is down may
- * never appear in it. So a pod counts as deleted only after a request by name has shown that. Only local pods and
- * the holders of allowances are requested, because otherwise every node would send a request for every deleted pod.
+ * never appear in it. So a pod counts as deleted only after a request by name has shown that. Only the pods that
+ * matter to this node's fences are requested, because otherwise every node would send a request for every deleted pod.
  */
 
 import { type Clock, timeoutSignal } from '../../base/process/clock.ts';
@@ -29,6 +29,11 @@ export interface RecordedMember {
   readonly rings: readonly { readonly cluster: string }[] | undefined;
 }
 
+/** What a request by name has shown: the pod, or that it was deleted or has finished. Undefined if it failed. */
+export type PodResponse = Pod | 'gone' | undefined;
+
+type NamedPod = Pick<Pod, 'uid' | 'namespace' | 'name'>;
+
 interface FormerHolder {
   readonly pod: PodRef;
   readonly leftMs: number;
@@ -44,7 +49,9 @@ export class PodRecords implements KnownPods {
   /** The last pod of each ring at each address, keyed by `placeOf`. */
   readonly #formerHolders = new BoundedTable<FormerHolder>(FORMER_PODS_MAX);
   readonly #requestedMs = new BoundedTable<number>(FORMER_PODS_MAX);
-  readonly #requests = new Map<string, Promise<void>>();
+  readonly #requests = new Map<string, Promise<PodResponse>>();
+  /** The UIDs of the pods that a request has shown to be gone, until `update` removes them. */
+  readonly #goneButWatched = new Set<string>();
   readonly #listeners = new Set<() => void>();
 
   constructor(api: KubernetesApi, clock: Clock) {
@@ -87,7 +94,9 @@ export class PodRecords implements KnownPods {
     this.#byAddress.apply({ removed, added: stillWatched });
     for (const record of removed) {
       this.#rememberPlaces(record);
-      if (!uids.has(record.uid)) this.#store({ ...record, state: 'missing' });
+      if (uids.has(record.uid)) continue;
+      const isGone = this.#goneButWatched.delete(record.uid);
+      this.#store({ ...record, state: isGone ? 'gone' : 'missing' });
     }
     for (const record of added) this.#store(record);
     this.#notify();
@@ -103,26 +112,38 @@ export class PodRecords implements KnownPods {
     const { namespace, name } = record ?? pod;
     const isSettled = record?.state === 'watched' || record?.state === 'gone';
     if (isSettled || namespace === undefined || name === undefined) return;
-    const nowMs = this.#clock.now();
-    const isDue = nowMs - (this.#requestedMs.get(uid) ?? Number.NEGATIVE_INFINITY) >= CONFIRM_INTERVAL_MS;
-    if (isDue && !this.#requests.has(uid) && this.#requests.size < CONFIRMATIONS_MAX) {
-      this.#requestedMs.put(uid, nowMs, false);
-      const request = this.#request(uid, namespace, name).finally(() => this.#requests.delete(uid));
-      this.#requests.set(uid, request);
-    }
-    await this.#requests.get(uid);
+    const requestedMs = this.#requestedMs.get(uid) ?? Number.NEGATIVE_INFINITY;
+    const isDue = this.#clock.now() - requestedMs >= CONFIRM_INTERVAL_MS;
+    await (isDue ? this.read({ uid, namespace, name }) : this.#requests.get(uid));
   }
 
-  async #request(uid: string, namespace: string, name: string): Promise<void> {
+  /** Requests the pod from the API server, whatever is known about it. Fails at CONFIRMATIONS_MAX. Never rejects. */
+  async read(pod: NamedPod): Promise<PodResponse> {
+    const { uid } = pod;
+    if (!this.#requests.has(uid) && this.#requests.size < CONFIRMATIONS_MAX) {
+      this.#requestedMs.put(uid, this.#clock.now(), false);
+      const request = this.#request(pod).finally(() => this.#requests.delete(uid));
+      this.#requests.set(uid, request);
+    }
+    return this.#requests.get(uid);
+  }
+
+  async #request({ uid, namespace, name }: NamedPod): Promise<PodResponse> {
     const signal = timeoutSignal(this.#clock, CONFIRM_TIMEOUT_MS);
     // A failure changes nothing. The pod watch already reports problems with the API server.
     const named = await listPodsNamed(this.#api, namespace, name, signal).catch(() => undefined);
-    // If the pod has entered the watch in the meantime, the watch will report its fate.
-    if (named === undefined || signal.aborted || this.#watched.has(uid)) return;
+    if (named === undefined || signal.aborted) return undefined;
+    const found = named.find((one) => one.uid === uid);
+    const response = found === undefined || found.finished ? 'gone' : found;
+    if (this.#watched.has(uid)) {
+      // Only `update` changes the record of a watched pod.
+      if (response === 'gone') this.#goneButWatched.add(uid);
+      return response;
+    }
     const deleted = { uid, namespace, name, addresses: [], hostNetwork: false, finished: true };
-    const pod = named.find((one) => one.uid === uid) ?? deleted;
-    this.#store(this.#recordOf({ pod, rings: undefined }, 'unwatched'));
+    this.#store(this.#recordOf({ pod: found ?? deleted, rings: undefined }, 'unwatched'));
     this.#notify();
+    return response;
   }
 
   #recordOf({ pod, rings = [] }: RecordedMember, state: PodRecord['state']): PodRecord {

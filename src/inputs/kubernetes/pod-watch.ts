@@ -57,7 +57,7 @@ export function listPodsNamed(
   const query = { fieldSelector: `metadata.name=${name}` };
   return listAll(
     api,
-    podPaths([namespace]).map((path) => ({ path, query, read: readPod })),
+    podPaths([namespace]).map((path) => ({ path, query, read: readKeptPod })),
     signal,
   );
 }

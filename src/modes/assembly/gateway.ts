@@ -149,6 +149,12 @@ export class GatewayAssembly {
       });
     this.#coordination = coordination;
     const appNamings = new AppNamings(() => cluster.notifyChanged());
+    const namespaces = node.watchNamespaces({
+      onChange: refresh,
+      onProblem: createProblemLogger(log, 'network namespaces'),
+    });
+    const podRecords = new PodRecords(api, clock);
+    const hasFences = (ring: string): boolean => rings.fences.some(({ config }) => config.cluster === ring);
     const cluster: ClusterWatch = await createClusterWatch({
       api,
       settings,
@@ -157,14 +163,11 @@ export class GatewayAssembly {
       appNamings,
       installation,
       gossipRings: coordination,
+      local: { node: nodeName, podRecords, namespaces, hasFences },
       history: podIndex.history,
       file: config.stateFile === undefined ? undefined : `${config.stateFile}.pods`,
       onChange: refresh,
       onProblem: this.#podLists.setProblem,
-    });
-    const namespaces = node.watchNamespaces({
-      onChange: refresh,
-      onProblem: createProblemLogger(log, 'network namespaces'),
     });
     const namespacesProblem = installation === undefined || node.hasOwnNamespace() ? undefined : WRONG_NETNS_DIR;
     if (namespacesProblem !== undefined) log.warn({}, namespacesProblem);
@@ -178,7 +181,6 @@ export class GatewayAssembly {
       ),
     });
     const podHasAddress = createPodAddressCheck({ ...peerOptions, api, clock, installation });
-    const podRecords = new PodRecords(api, clock);
     const guardEnv: GuardEnv = {
       ...this.#guardEnv(node, token, stateFile),
       podHasAddress,

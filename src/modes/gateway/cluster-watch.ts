@@ -14,8 +14,9 @@ import type { PodWatch } from '../../inputs/kubernetes/pod-watch.ts';
 import { createServiceWatch, type Service } from '../../inputs/kubernetes/service-watch.ts';
 import type { Watch } from '../../inputs/kubernetes/watch.ts';
 import type { AppNamings, AppRecord } from './app-namings.ts';
+import { DepartedPods, type LocalKnowledge } from './departed-pods.ts';
 import { appIdOf, hasMemberLabel } from './known-apps.ts';
-import { createMemberWatch } from './member-watch.ts';
+import { createMemberWatch, type MemberWatch } from './member-watch.ts';
 import { isGossipPort } from './membership.ts';
 import { watchOtherGateways } from './other-gateways.ts';
 import { type ClusterSnapshot, openPodFile, type PodFile } from './pod-file.ts';
@@ -67,6 +68,7 @@ interface ClusterWatchOptions {
    */
   readonly installation?: { readonly namespace: string; readonly release: string } | undefined;
   readonly gossipRings?: GossipRingView | undefined;
+  readonly local: LocalKnowledge;
   /** Called when the result of `snapshot` may have changed. */
   onChange(): void;
   /** Called with a one-line reason when the pods cannot be watched, and with undefined once the watch recovers. */
@@ -146,8 +148,8 @@ export async function createClusterWatch(options: ClusterWatchOptions): Promise<
    * before the selector was set. Those pods keep their fences if their ring is above `observe`, so the gateway must
    * still watch them. This watch starts only if there are such pods.
    */
-  let discoveredPods: PodWatch | undefined;
-  const allPods = (): readonly Pod[] | undefined => {
+  let discoveredPods: MemberWatch | undefined;
+  const watchedPods = (): readonly Pod[] | undefined => {
     if (
       discoveredPods === undefined &&
       settings.selector !== undefined &&
@@ -166,7 +168,8 @@ export async function createClusterWatch(options: ClusterWatchOptions): Promise<
     // Wait for the GossipRings too, because a fence that starts without its ring's settings could cut its member off.
     if (!pods.synced() || !namespaces.synced() || (!hasTimedOut && gossipRings?.isListing() === true)) return undefined;
     appNamings.setFromGossipRings(gossipRings?.appRecords() ?? []);
-    const all = allPods();
+    const watched = watchedPods();
+    const all = watched && departed.addTo(watched);
     const otherGateways =
       gateways && (gateways.known() ?? (hasTimedOut ? (podFile?.atStart?.otherGateways ?? {}) : undefined));
     if (all === undefined || (gateways !== undefined && otherGateways === undefined)) return undefined;
@@ -201,6 +204,11 @@ export async function createClusterWatch(options: ClusterWatchOptions): Promise<
           onProblem: createProblemLogger(log, 'the pod cache file'),
         });
   const { previous = [], pods: previousPods = [], slices: previousSlices = [] } = podFile?.atStart ?? {};
+  const watch = {
+    covers: (pod: Pod): boolean => pods.covers(pod) || discoveredPods?.covers(pod) === true,
+    lastAnswerMs: pods.lastAnswerMs,
+  };
+  const departed = new DepartedPods({ ...options.local, watch, clock, log, onChange }, previousPods);
   appNamings.restore(podFile?.atStart?.kept ?? recordsFromEarlierRelease(previousPods));
   history.restore(previous);
   history.restore([...previousPods, ...previousSlices.flatMap((slice) => slice.pods)]);
@@ -239,6 +247,7 @@ export async function createClusterWatch(options: ClusterWatchOptions): Promise<
       cancel();
       pods.stop();
       discoveredPods?.stop();
+      departed.stop();
       gateways?.stop();
       namespaces.stop();
       services.stop();

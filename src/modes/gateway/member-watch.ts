@@ -13,6 +13,7 @@ import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
 import type { KubernetesApi } from '../../inputs/kubernetes/api.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { createPodWatch, listPods, type PodWatch } from '../../inputs/kubernetes/pod-watch.ts';
+import { matchesSelector } from '../../inputs/kubernetes/selector.ts';
 import type { WatchOptions } from '../../inputs/kubernetes/watch.ts';
 import {
   APP_NAME_LABEL,
@@ -26,6 +27,11 @@ import {
 } from './known-apps.ts';
 
 type Scope = Pick<GatewayFile, 'selector' | 'namespaces'>;
+
+export interface MemberWatch extends PodWatch {
+  /** Whether the watch would deliver a pod with this namespace and these Kubernetes labels. */
+  covers(pod: Pod): boolean;
+}
 
 const MEMBER_SELECTORS = [`${MEMBER_LABEL.key}=${MEMBER_LABEL.value}`];
 const WITHOUT_MEMBER_LABEL = `${MEMBER_LABEL.key}!=${MEMBER_LABEL.value}`;
@@ -97,6 +103,11 @@ function mergePods(labelled: readonly Pod[], others: readonly Pod[]): readonly P
   return [...rest.values()].concat(labelled);
 }
 
+function isInScope(pod: Pod, selectors: readonly string[], namespaces: readonly string[]): boolean {
+  const isInNamespace = namespaces.length === 0 || namespaces.includes(pod.namespace);
+  return isInNamespace && selectors.some((selector) => matchesSelector(selector, pod.labels));
+}
+
 /** Lists the pods once. Rejects with an ApiError. */
 export async function listMembers(api: KubernetesApi, { selector, namespaces }: Scope): Promise<readonly Pod[]> {
   if (selector !== undefined) return listPods(api, selector, namespaces);
@@ -106,8 +117,11 @@ export async function listMembers(api: KubernetesApi, { selector, namespaces }: 
   return mergePods(labelled, [...siblings, ...known]);
 }
 
-export function createMemberWatch({ selector, namespaces }: Scope, options: WatchOptions): PodWatch {
-  if (selector !== undefined) return createPodWatch({ ...options, selector, namespaces });
+export function createMemberWatch({ selector, namespaces }: Scope, options: WatchOptions): MemberWatch {
+  if (selector !== undefined) {
+    const watch = createPodWatch({ ...options, selector, namespaces });
+    return { ...watch, covers: (pod) => isInScope(pod, selector, namespaces) };
+  }
   let problem: string | undefined;
   let isSynced = false;
   let isRunning = false;
@@ -180,6 +194,7 @@ export function createMemberWatch({ selector, namespaces }: Scope, options: Watc
         labelled.pods(),
         [...siblings, known].flatMap((watch) => watch.pods()),
       ),
+    covers: (pod) => isInScope(pod, [...MEMBER_SELECTORS, ...KNOWN_APP_SELECTORS, ...selectorsOf(values)], namespaces),
     synced: () => isSynced,
     // Ignore a sibling watch that has not finished its initial list. The pods from the other watches are up to date
     // regardless.

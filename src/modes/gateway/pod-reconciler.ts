@@ -63,7 +63,7 @@ export interface PodReconcilerOptions extends PortChecks {
   /** Opens a guard (the fences and nftables rules) for a pod. `file` is the path of the pod's network namespace. */
   guard(file: string, fences: readonly FenceConfig[], startContext: GuardStartContext): Promise<Guard>;
   readonly appNamings: Pick<AppNamings, 'get' | 'update'>;
-  readonly podRecords: Pick<PodRecords, 'update' | 'confirm' | 'get'>;
+  readonly podRecords: Pick<PodRecords, 'update' | 'get'>;
 }
 
 /** The state that all PodReconcilers of one node share. */
@@ -150,7 +150,7 @@ export class PodReconciler {
   readonly #options: PodReconcilerOptions;
   readonly #node: SharedNodeState;
   readonly #onGone: () => void;
-  /** Undefined if the pod is gone or no longer selected. */
+  /** Undefined if the pod is gone or no longer selected. Merely leaving the watch is not enough (departed-pods.ts). */
   #desired: DesiredState | undefined;
   #ports: AppPorts | undefined;
   #listedPorts: ListedPorts = { byRing: new Map(), appPorts: [] };
@@ -345,9 +345,7 @@ export class PodReconciler {
       // deselected, or if it turned out to belong to another pod. Then the rules must be removed, or they would keep
       // blocking gossip.
       const isNetnsAlive = !this.#isTerminating && desired?.pod.finished !== true && namespaces.has(guard.file);
-      const isDeleted = isNetnsAlive && desired === undefined && (await this.#wasForceDeleted(guard.podUid));
-      // The pod may have been selected again during the request.
-      if (this.#desired === desired) await this.close(!isNetnsAlive || isDeleted);
+      await this.close(!isNetnsAlive || this.#wasDeleted(guard.podUid));
       return true;
     }
     if (desired === undefined || file === undefined) return false;
@@ -394,13 +392,11 @@ export class PodReconciler {
   /**
    * A force-deleted pod can leave the watch without appearing as terminating, and its app runs on for some seconds.
    * Like any terminating pod, it keeps its rules. Without them, its app could join another ring, or be rejected by its
-   * own and accuse all members. False if the API server does not respond, or if the namespace may be another pod's.
+   * own and accuse all members. False if the namespace may be another pod's.
    */
-  async #wasForceDeleted(uid: string): Promise<boolean> {
-    const { podRecords } = this.#options;
-    if (this.#recheckPlacementMs !== Number.POSITIVE_INFINITY) return false;
-    await podRecords.confirm({ uid });
-    return podRecords.get(uid)?.state === 'gone';
+  #wasDeleted(uid: string): boolean {
+    const isPlacementChecked = this.#recheckPlacementMs === Number.POSITIVE_INFINITY;
+    return isPlacementChecked && this.#options.podRecords.get(uid)?.state === 'gone';
   }
 
   async #open({ pod, plan }: DesiredState, file: string): Promise<void> {

@@ -5,6 +5,7 @@ import t, { type Test } from 'tap';
 import type { GatewayFile } from '../../../src/inputs/config/gateway-schema.ts';
 import { parseConfig } from '../../../src/inputs/config/load.ts';
 import { GatewayAssembly } from '../../../src/modes/assembly/gateway.ts';
+import { DESELECTED_AFTER_MS } from '../../../src/modes/gateway/departed-pods.ts';
 import type { ProcessState } from '../../../src/report/admin/state.ts';
 import { MockPod } from '../../control/fence/mock-pod.ts';
 import { including, lacks, matches } from '../../matches.ts';
@@ -71,6 +72,36 @@ t.test('a retired gateway removes its rules and stored files, and does not fence
 t.test('retiring reports each pod whose rules cannot be removed', async (t) => {
   const { state } = await startGateway(t, { removalError: new Error('nft failed') });
   t.strictSame(await state.retire(), ['tempo-ingester-0: nft failed']);
+});
+
+t.test('a pod keeps its fence if its labels return, and loses it and its rules if they do not', async (t) => {
+  const { pod, node, assembly } = await startGateway(t);
+  const [fence] = assembly.rings.fences;
+  node.removeLabels();
+  await pod.pass(2_000);
+  node.annotate({});
+  await pod.pass(2 * DESELECTED_AFTER_MS);
+  t.ok(node.hasRules && assembly.rings.fences[0] === fence);
+  node.removeLabels();
+  await pod.pass(DESELECTED_AFTER_MS + 500);
+  t.strictSame([node.hasRules, assembly.rings.fences.length], [false, 0]);
+});
+
+t.test('a pod that leaves the watch keeps its fence during an outage, and its rules at a stop', async (t) => {
+  const { pod, node, assembly, stop } = await startGateway(t);
+  node.removeLabels();
+  node.api.fail('pods', new Error('connection refused'));
+  await pod.pass(2 * DESELECTED_AFTER_MS);
+  t.equal(assembly.rings.fences.length, 1);
+  await stop();
+  t.ok(node.hasRules);
+});
+
+t.test('a force-deleted pod loses its fence at once, but keeps its rules', async (t) => {
+  const { pod, node, assembly } = await startGateway(t);
+  node.forceDelete();
+  await pod.pass(250);
+  t.strictSame([node.hasRules, assembly.rings.fences.length], [true, 0]);
 });
 
 t.test('reloaded settings apply at once', async (t) => {

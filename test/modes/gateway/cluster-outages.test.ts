@@ -11,6 +11,7 @@ import { createFakeClock } from '../../base/process/fake-clock.ts';
 import { recordingLog } from '../../control/fence/mock-pod.ts';
 import { MockApi } from '../../inputs/kubernetes/mock-api.ts';
 import { including, matches } from '../../matches.ts';
+import { emptyNode } from './mock-node.ts';
 import { lokiPod, podOf, tempoPod } from './pods.ts';
 
 const DOWN = new ApiError('connection refused');
@@ -57,6 +58,7 @@ async function watchCluster(t: Test, prepare = (_api: MockApi) => {}, gossipRing
     log: recordingLog(seen.lines),
     settings: { selector: undefined, namespaces: [], ports: [7946] },
     installation: { namespace: 'ringfence', release: 'ours' },
+    local: emptyNode(api, clock),
     onChange: () =>
       queueMicrotask(() => Object.assign(seen, { pods: cluster.snapshot()?.pods.map(({ name }) => name) })),
     onProblem: (problem) => Object.assign(seen, { problem }),

@@ -11,6 +11,7 @@ import { TABLE_REVISION } from '../../../src/modes/gateway/known-apps.ts';
 import { REVISION_LABEL } from '../../../src/modes/gateway/other-gateways.ts';
 import { createPodHistory } from '../../../src/modes/gateway/pod-history.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
+import { emptyNode } from './mock-node.ts';
 import { alertmanagerPod, makePod, podOf, tempoPod } from './pods.ts';
 
 /** Starts beside an API server that has `pods` and nothing else. `stored` is what the pod file has. A list of gateways awaits `ofGateways` first, and every list `ofAll`. */
@@ -44,6 +45,7 @@ async function open(
     ...{ api, clock, appNamings: kept, history: createPodHistory(clock), log: { info() {}, warn() {} } },
     settings: { selector, namespaces: [], ports: [7946] },
     installation: { namespace: 'ringfence', release: 'ours' },
+    local: emptyNode(api, clock),
     file: join(t.testdir({ pods: text }), 'pods'),
     onChange: () => void changes.count++,
     onProblem: (why) => void problems.push(why),

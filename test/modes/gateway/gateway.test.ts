@@ -354,30 +354,26 @@ t.test('a ready pod keeps its fence if its app is known to have idle components'
   t.strictSame(states(), ['default/tempo-ingester-0 fenced']);
 });
 
-t.test('a pod that leaves the watch keeps its rules only if the API server confirms its deletion', async (t) => {
-  const leaveWatch = async (podsNamed: () => Promise<object[]>) => {
-    const { clock, gateway, spaces, world, after, done } = setUp(t);
+t.test('a pod that is no longer listed keeps its rules only if it was deleted', async (t) => {
+  const unlist = async (named: object[], fencedForMs: number) => {
+    const { clock, gateway, podRecords, spaces, world, after } = setUp(t);
     spaces.set('ns-a', '10.0.0.1');
     gateway.start();
     await after(() => {
       world.pods = [pod('a', '10.0.0.1')];
     });
-    await clock.pass(2 * RECONCILE_INTERVAL_MS);
-    world.podsNamed = podsNamed;
-    await after(() => {
+    await clock.pass(fencedForMs);
+    world.podsNamed = async () => named;
+    await podRecords.read(pod('a'));
+    const done = await after(() => {
       world.pods = [];
     });
-    return { gateway, ends: () => done.filter((line) => line.endsWith(' ns-a')) };
+    return done.filter((line) => line.endsWith(' ns-a'));
   };
   const relabelled = { metadata: { uid: 'a', name: 'a', namespace: 'default' }, status: { phase: 'Running' } };
-  t.strictSame((await leaveWatch(async () => [])).ends(), ['leave ns-a'], 'force-deleted');
-  t.strictSame((await leaveWatch(async () => [relabelled])).ends(), ['remove ns-a'], 'relabelled');
-  t.strictSame((await leaveWatch(() => Promise.reject(new Error('down')))).ends(), ['remove ns-a'], 'no response');
-
-  const waiting = await leaveWatch(() => new Promise(() => {}));
-  t.strictSame(waiting.ends(), [], 'the fence runs during the request');
-  await waiting.gateway.stop();
-  t.strictSame(waiting.ends(), ['remove ns-a'], 'the next gateway would not know the pod');
+  t.strictSame(await unlist([], 2 * RECONCILE_INTERVAL_MS), ['leave ns-a'], 'force-deleted');
+  t.strictSame(await unlist([relabelled], 2 * RECONCILE_INTERVAL_MS), ['remove ns-a'], 'deselected');
+  t.strictSame(await unlist([], 0), ['remove ns-a'], "the namespace may be another pod's");
 });
 
 t.test(

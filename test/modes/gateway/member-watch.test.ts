@@ -4,6 +4,7 @@ import type { KubernetesApi, WatchEvent } from '../../../src/inputs/kubernetes/a
 import { matchesSelector } from '../../../src/inputs/kubernetes/selector.ts';
 import { createMemberWatch, SIBLING_VALUES_MAX } from '../../../src/modes/gateway/member-watch.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
+import { MockApi } from '../../inputs/kubernetes/mock-api.ts';
 import { matches } from '../../matches.ts';
 import { alertmanagerPod, makePod, podOf, tempoPod } from './pods.ts';
 
@@ -140,4 +141,17 @@ t.test('a failing list of siblings is reported once, and so is its recovery', as
 t.test('a pod without a release has no siblings to watch', async (t) => {
   const { names, watchers } = setUp(t, [pod('a', 'shop', { ...MEMBER, 'app.kubernetes.io/instance': '' })]);
   t.strictSame([await names(), watchers.size], [['a'], 7]);
+});
+
+t.test('a watch covers the pods that it would deliver', async (t) => {
+  const sibling = pod('querier', 'cortex');
+  const { watch, names } = setUp(t, [pod('ingester', 'cortex', MEMBER)]);
+  await names();
+  const candidates = [tempoPod(), alertmanagerPod(), sibling, pod('web', 'nginx')].map(podOf);
+  t.strictSame(candidates.map(watch.covers), [true, true, true, false]);
+
+  const options = { api: new MockApi(), clock: createFakeClock(), onChange() {}, onProblem() {} };
+  const narrow = createMemberWatch({ selector: ['app.kubernetes.io/name=tempo'], namespaces: ['default'] }, options);
+  const others = [tempoPod(), tempoPod({ namespace: 'other' }), alertmanagerPod()].map(podOf);
+  t.strictSame(others.map(narrow.covers), [true, false, false]);
 });

@@ -70,6 +70,7 @@ export function setUp(t: Test, written = '', kept = new AppNamings(), isCoordina
       return { metadata: { resourceVersion: '1' }, items: [] };
     },
   };
+  const podRecords = new PodRecords(api as KubernetesApi, clock);
   const gateway = createGateway({
     settings: () => settings,
     isCoordinated,
@@ -95,7 +96,7 @@ export function setUp(t: Test, written = '', kept = new AppNamings(), isCoordina
     listens: (file, port) => world.listening.has(`${file} ${port}`),
     readSockets: (file) => world.sockets.get(file)?.(),
     podLists,
-    podRecords: new PodRecords(api as KubernetesApi, clock),
+    podRecords,
     rings: { add: (fence) => fences.add(fence), remove: (fence) => fences.delete(fence) },
     clock,
     log: { info: say, warn: say } as unknown as Log,
@@ -134,7 +135,7 @@ export function setUp(t: Test, written = '', kept = new AppNamings(), isCoordina
     cluster: () => ({ why: '' }),
   });
   const states = () => view.pods().map(({ name, state, why }) => `${name} ${state}${why ? `: ${why}` : ''}`);
-  return { clock, gateway, fences, spaces, world, lines, after, done, podLists, states, kept, view };
+  return { clock, gateway, fences, spaces, world, lines, after, done, podLists, podRecords, states, kept, view };
 }
 
 export const LEARNED = { label: Uint8Array.of(1), wire: 'own' } as const;

@@ -1,6 +1,10 @@
 /** A node with one Tempo pod, and an API server that lists no other member or gateway. It opens no real socket. */
+import type { Clock } from '../../../src/base/process/clock.ts';
 import type { GatewayFile } from '../../../src/inputs/config/gateway-schema.ts';
+import { PodRecords } from '../../../src/inputs/discovery/pod-records.ts';
+import type { KubernetesApi } from '../../../src/inputs/kubernetes/api.ts';
 import type { GatewayNode } from '../../../src/modes/assembly/gateway-node.ts';
+import type { LocalKnowledge } from '../../../src/modes/gateway/departed-pods.ts';
 import type { PodKernel } from '../../../src/modes/gateway/node/pod-kernel.ts';
 import type { ProcessState } from '../../../src/report/admin/state.ts';
 import { APP_ADDRESS } from '../../control/fence/mock-network.ts';
@@ -10,6 +14,12 @@ import { tempoPod } from './pods.ts';
 
 const NETNS_FILE = '/run/netns/tempo';
 const NO_CHANGES = { done: [], changes: [] };
+
+/** What a gateway knows about a node without pods. */
+export function emptyNode(api: KubernetesApi, clock: Clock): LocalKnowledge {
+  const podRecords = new PodRecords(api, clock);
+  return { node: 'node-1', podRecords, namespaces: { find: () => undefined }, hasFences: () => false };
+}
 
 export class MockNode implements GatewayNode {
   environment: NodeJS.ProcessEnv = { RELEASE_NAME: 'ringfence', POD_NAMESPACE: 'ringfence', POD_NAME: 'gateway' };
@@ -45,6 +55,17 @@ export class MockNode implements GatewayNode {
   /** Replaces the annotations of the pod. */
   annotate(annotations: Readonly<Record<string, string>>): void {
     this.api.put('pods', { ...this.#member, metadata: { ...this.#member.metadata, annotations } });
+  }
+
+  /** Deletes the Pod object without a grace period. The network namespace stays. */
+  forceDelete(): void {
+    this.api.delete('pods', this.#member);
+  }
+
+  /** Removes the pod's Kubernetes labels, which a watch reports as a deletion. `annotate` restores them. */
+  removeLabels(): void {
+    this.api.delete('pods', this.#member);
+    this.api.put('pods', { ...this.#member, metadata: { ...this.#member.metadata, labels: {} } });
   }
 
   async watchSettings(onChange: (settings: GatewayFile) => void) {
