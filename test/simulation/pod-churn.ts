@@ -11,10 +11,6 @@ const SHORT_LIVED_OFFSET = 10;
 /** Longer than an outage of the API server and the longest backoff of a watch. */
 const DELETION_SEEN_WITHIN_MS = 90_000;
 const POLL_MS = 100;
-/** Longer than a relabelling and the longest lag of a watch. */
-const RELABEL_OBSERVED_MS = 10_000;
-/** A member that is cut off for no longer than this refutes the suspicions in time. */
-const SURVIVED_WITHOUT_FENCE_MS = 2_000;
 
 /** Starts an additional member, which is killed and deleted within a second. */
 export async function shortLived(round: RoundState, ring: SimulatedRing, words: readonly string[]): Promise<void> {
@@ -40,23 +36,11 @@ export async function forceDelete(round: RoundState, ring: SimulatedRing, words:
   if (replacement === 'late') await ring.start([index]);
 }
 
-/**
- * Removes a pod's Kubernetes labels for a moment. A pod that is no longer selected loses its fence (docs/design/gateways.md). If its gateway learns late that
- * the labels are back, the member is cut off for as long, like one whose fence is forced to `observe`.
- */
-export async function relabel(round: RoundState, ring: SimulatedRing, words: readonly string[]): Promise<void> {
-  const { world } = round.cluster;
+/** Removes a pod's Kubernetes labels for a moment. */
+export async function relabel(_round: RoundState, ring: SimulatedRing, words: readonly string[]): Promise<void> {
   const [number, seconds] = words;
   const [pod] = ring.podsAt(Number(number) % ring.size);
-  if (pod === undefined) return;
-  const restored = pod.removeLabels(Number(seconds) * 1_000);
-  let unfencedMs = 0;
-  for (let elapsedMs = 0; elapsedMs < RELABEL_OBSERVED_MS; elapsedMs += POLL_MS) {
-    await world.sleep(POLL_MS);
-    if (!pod.sandbox?.hasRules) unfencedMs += POLL_MS;
-  }
-  await restored;
-  if (unfencedMs > SURVIVED_WITHOUT_FENCE_MS) round.forcedApart.add(ring);
+  await pod?.removeLabels(Number(seconds) * 1_000);
 }
 
 /** Replaces a member and its twin with new pods at the addresses of the deleted `pods`. */

@@ -40,6 +40,9 @@ const SCENES: Readonly<Record<string, string>> = {
     force-delete logs 1 late same-label, short-lived agents 1 unlisted same-label, lag-slices 5`,
   'no member is lost when a pod is relabelled, or when a watch must list again': `
     relabel logs 1 1, lag-watch 1 pods relist, force-delete agents 1 early ours`,
+  'no member is lost when a pod is relabelled while a watch lags, or just before the API server goes down': `
+    relabel agents 1 1, lag-watch 2 pods 5;
+    relabel logs 1 1 then wait 5, wait 0.1 then lose-api`,
 };
 
 for (const [title, text] of Object.entries(SCENES)) {
