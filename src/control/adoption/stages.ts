@@ -116,11 +116,11 @@ export interface StageMachineOptions {
 export interface OwnedStageMachine extends StageMachine {
   /**
    * Sets the first stage and ends the startup phase. If the peers' fences respond late, the caller may call `begin`
-   * again with the peers' stage. The second call has an effect in only two cases:
-   * - The fence is still at the default stage.
-   * - `auto` advanced the fence while the app seemed to have no peers (`advancedAsSingleMember`).
+   * again with the peers' stage. The second call has an effect only while the stage is provisional.
    */
   begin(stage: Stage, origin: 'peers' | 'default', by: string): Promise<void>;
+  /** Whether the fence is still at the default stage, or `advancedAsSingleMember` is true. */
+  isProvisional(): boolean;
   /**
    * Moves the fence to its ring's stage without any safety check. Call this method only while the app has not opened
    * its gossip port. If the ring has advanced since a user lowered this fence's stage, the ring's stage overrides the
@@ -174,14 +174,18 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
     manualStep?.kind !== 'ended' && manualStep?.stage === stage && manualStep.goal === options.goal?.();
   const waitsForPeers = () => starting && options.isSingleMember?.() !== true;
   const isUnused = () => options.isUnused?.() === true;
+  const isProvisional = () => origin === 'default' || advancedAsSingleMember;
   const persist = () => options.persist(stage, manualStep);
   const changes = new Map<string, { readonly to: Stage; readonly origin: StageOrigin; count: number }>();
 
   const enter = async (change: StageChange): Promise<void> => {
     busy = true;
     if (change.origin !== 'api') manualStep = afterOtherChange(manualStep, change);
+    // An app that has only dialled dead addresses is at the default stage, and may still find its ring.
+    const wasAlone =
+      starting || advancedAsSingleMember || (origin === 'default' && options.isSingleMember?.() === true);
     ({ to: stage, origin } = change);
-    advancedAsSingleMember = origin === 'auto' && (starting || advancedAsSingleMember);
+    advancedAsSingleMember = origin === 'auto' && wasAlone;
     starting = false;
     sinceMs = clock.now();
     const key = `${change.to} ${change.origin}`;
@@ -307,11 +311,11 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
     refresh: async (wanted) => (needsRefresh(wanted) ? options.refresh() : undefined),
     refusal: (wanted) => (!busy && !starting && wanted.stage === stage ? undefined : evaluate(wanted).refused),
     advancedAsSingleMember: () => advancedAsSingleMember,
+    isProvisional,
     changes: () => [...changes.values()],
     async begin(reported, from, by) {
       const to = lowestOf([reported, limit()]) as Stage;
-      const late =
-        (origin === 'default' || advancedAsSingleMember) && from === 'peers' && to !== stage && !isManuallyLowered();
+      const late = isProvisional() && from === 'peers' && to !== stage && !isManuallyLowered();
       if (from === 'peers') advancedAsSingleMember = false;
       if (busy || !(starting || late)) return;
       await enter({ from: stage, to, origin: from, force: false, by, step: undefined });

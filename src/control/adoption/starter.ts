@@ -8,7 +8,7 @@ import type { Clock } from '../../base/process/clock.ts';
 import { STAGES, type Stage } from '../../core/policy/stage.ts';
 import { areFarApart, type FirstStage } from './first-stage.ts';
 
-/** The maximum number of addresses to query. Each needs a connection while the app waits. */
+/** The maximum number of addresses to query at startup, and in each retry. Each needs a connection. */
 export const QUERIED_MAX = 8;
 
 /**
@@ -26,10 +26,22 @@ const DECIDE_AT_FRACTION = 0.9;
 /**
  * If no peer's fence responds in time, the local fence starts at its default stage. If the ring is at `enforce`, the
  * app may then be cut off, and the fence would never see the gossip that it needs in order to advance. So the fence
- * queries the peers again at this interval, for 10 minutes.
+ * queries the peers again at this interval, including those that the app has reached in the meantime.
  */
 export const RETRY_INTERVAL_MS = 5_000;
-export const RETRIES_MAX = 120;
+
+/**
+ * For this many retries, at least 10 minutes, the fence queries every address that it knows, in turn. After that, it
+ * queries an address only after new traffic, and only until the app has joined a ring. The fence adopts a peer's stage
+ * without safety checks, which must not happen to a member of a ring that has long been running without fences.
+ */
+export const FULL_RETRIES = 120;
+
+/** An address that the app has exchanged traffic with. */
+export interface ContactedPeer {
+  readonly address: string;
+  readonly lastMs: number;
+}
 
 interface StarterOptions {
   readonly clock: Clock;
@@ -44,6 +56,12 @@ interface StarterOptions {
   choose(peerStages: readonly Stage[]): Pick<FirstStage, 'stage' | 'wanted'>;
   /** The addresses that DNS lists, without our own. */
   listed(): readonly string[];
+  /** The app's recent peers. An address may appear more than once. */
+  contacted(): readonly ContactedPeer[];
+  /** Whether the app's gossip lists another member that is alive. */
+  hasJoined(): boolean;
+  /** Whether a peer's stage would still replace the fence's current one. */
+  isStageProvisional(): boolean;
   /** Whether `address` is allowed and not our own. */
   mayQuery(address: string): boolean;
   /**
@@ -104,19 +122,43 @@ export function createStarter(options: StarterOptions): Starter {
     over = true;
     cancel?.();
     const { stage, origin, by } = startFrom(reported(), asked.size, options);
-    if (origin === 'default') retryLater(RETRIES_MAX);
+    if (origin === 'default') retryLater(0);
     void options.begin(stage, origin, by).finally(release);
   };
-  const retryLater = (left: number) => {
-    if (left === 0) return;
+  /** When a retry last queried each address that is still known. */
+  const retriedMs = new Map<string, number>();
+  const nextPeers = (isFullRetry: boolean): readonly string[] => {
+    const contacted = options.contacted().toSorted((a, b) => b.lastMs - a.lastMs);
+    const known = new Set([
+      ...contacted.map(({ address }) => address),
+      ...asked,
+      ...options.listed(),
+      ...unverifiedSenders,
+    ]);
+    for (const address of retriedMs.keys()) if (!known.has(address)) retriedMs.delete(address);
+    const lastRetryMs = (address: string) => retriedMs.get(address) ?? -1;
+    const withNewTraffic = contacted.filter(({ address, lastMs }) => lastMs >= lastRetryMs(address));
+    const due = isFullRetry ? known : new Set(withNewTraffic.map(({ address }) => address));
+    // The addresses take turns, so that no number of dead ones keeps a live one from being queried.
+    return [...due]
+      .filter(options.mayQuery)
+      .sort((a, b) => lastRetryMs(a) - lastRetryMs(b))
+      .slice(0, QUERIED_MAX);
+  };
+  const retryLater = (retries: number) => {
     cancel = clock.after(RETRY_INTERVAL_MS, async () => {
-      const known = new Set([...asked, ...options.listed(), ...unverifiedSenders]);
-      const peers = [...known].filter(options.mayQuery).slice(0, QUERIED_MAX);
+      if (!options.isStageProvisional()) return;
+      const isFullRetry = retries < FULL_RETRIES;
+      // The peer that the app has just joined must still be queried, so check this before the peers are chosen.
+      const isLast = !isFullRetry && options.hasJoined();
+      const peers = nextPeers(isFullRetry);
+      for (const address of peers) retriedMs.set(address, clock.now());
       const stages = peers.length === 0 ? [] : await options.queryStages(peers);
       if (stopped) return;
-      if (stages.length === 0) return retryLater(left - 1);
-      const { stage, by } = startFrom(stages.slice(0, QUERIED_MAX), peers.length, options);
-      void options.begin(stage, 'peers', `${by} (queried again after startup)`);
+      if (stages.length > 0) {
+        const { stage, by } = startFrom(stages.slice(0, QUERIED_MAX), peers.length, options);
+        void options.begin(stage, 'peers', `${by} (queried again after startup)`);
+      } else if (!isLast) retryLater(retries + 1);
     });
   };
   const ask = async (addresses: readonly string[]) => {

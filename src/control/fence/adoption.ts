@@ -4,6 +4,7 @@
  */
 
 import { memoize } from '../../base/process/memoize.ts';
+import { isAliveOrSuspect } from '../../core/gossip/members.ts';
 import { hasOutboundTls } from '../../core/policy/counters.ts';
 import { listingOf } from '../../core/policy/source.ts';
 import { isBelow, type Stage } from '../../core/policy/stage.ts';
@@ -195,7 +196,9 @@ export function composeAdoption(parts: FenceParts, admission: FenceAdmission, be
     isIsolatedAt: probes.fleet.isIsolatedAt,
   });
   const logPeerChanges = createPeerChangeLogger(parts, evidence);
-  const starter = parts.firstStage.starting ? startFromPeers(parts, machine, admission, probes.fleet, own) : undefined;
+  const starter = parts.firstStage.starting
+    ? startFromPeers(parts, machine, admission, evidence, probes.fleet, own)
+    : undefined;
   /**
    * The number of pending lookups for each address. The fence buffers an address's frames during a lookup, and calling
    * `answered` releases all of them. So the fence waits for the address's last lookup before it makes that call.
@@ -409,6 +412,7 @@ function startFromPeers(
   parts: Pick<FenceParts, 'ring' | 'env' | 'settings' | 'context'>,
   machine: OwnedStageMachine,
   admission: FenceAdmission,
+  evidence: FenceEvidence,
   fleet: Fleet,
   own: OwnAddresses,
 ): Starter {
@@ -418,6 +422,13 @@ function startFromPeers(
     foundRunning: parts.env.foundRunning ?? false,
     choose: (peerStages) => firstStageOf(parts, peerStages),
     listed: () => admission.expected(),
+    contacted: () =>
+      parts.context.peers
+        .records(parts.env.clock.now())
+        .map(({ address, lastSentMs, lastOwnMs }) => ({ address, lastMs: Math.max(lastSentMs, lastOwnMs) }))
+        .filter(({ lastMs }) => lastMs > 0),
+    hasJoined: () => evidence.evidence().some(isAliveOrSuspect),
+    isStageProvisional: machine.isProvisional,
     mayQuery: (address) => !own.has(address) && parts.context.admission().admits(address),
     queryStages: fleet.queryStages,
     begin: machine.begin,

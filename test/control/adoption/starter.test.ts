@@ -4,9 +4,9 @@ import { firstStage } from '../../../src/control/adoption/first-stage.ts';
 import type { StageBounds } from '../../../src/control/adoption/stage-guard.ts';
 import {
   createStarter,
+  FULL_RETRIES,
   QUERIED_FROM_DNS_MAX,
   QUERIED_MAX,
-  RETRIES_MAX,
   RETRY_INTERVAL_MS,
   startFrom,
 } from '../../../src/control/adoption/starter.ts';
@@ -41,6 +41,9 @@ function starterWith(
     foundRunning: change.foundRunning ?? false,
     ...within(change.bounds ?? OPEN),
     listed: change.listed ?? (() => []),
+    contacted: () => [],
+    hasJoined: () => true,
+    isStageProvisional: () => true,
     mayQuery: (address) => !(change.refused ?? []).includes(address),
     async queryStages(addresses, onAnswer) {
       asked.push(...addresses);
@@ -212,8 +215,8 @@ t.test('nobody whose datagrams can be made up takes the place of one that DNS li
 t.test('the late asking is bounded, and ends with the starter', async (t) => {
   const lonely = starterWith({});
   lonely.seen('10.0.0.1');
-  await lonely.clock.pass(1_800 + (RETRIES_MAX + 2) * (RETRY_INTERVAL_MS + 100));
-  t.equal(lonely.asked.length, 1 + RETRIES_MAX);
+  await lonely.clock.pass(1_800 + (FULL_RETRIES + 2) * (RETRY_INTERVAL_MS + 100));
+  t.equal(lonely.asked.length, 1 + FULL_RETRIES);
   t.equal(lonely.clock.planned(), 0);
   const stopped = starterWith({});
   stopped.seen('10.0.0.1');
