@@ -63,7 +63,11 @@ export function refusalOfRejoin(
 }
 
 function whyNotVerified(member: Tuple, facts: RejoinFacts): string | undefined {
-  if (vetoOf(facts.ownershipOf(member.name, member.address))) return 'which belongs to another ring';
+  const ownership = facts.ownershipOf(member.name, member.address);
+  // One of our own pods can have a different label too, for example during a rollout.
+  if (ownership.is === 'foreign' && ownership.by === 'label')
+    return 'which was seen with a different cluster label, and may belong to another ring';
+  if (vetoOf(ownership)) return 'which belongs to another ring';
   if (!facts.isAdmitted(member.address))
     return 'which is not on the allowlist; if it has just crashed, wait until it is declared dead';
   return facts.isVerifiedForRejoin(member)

@@ -75,12 +75,12 @@ export const REASON_SENTENCES = {
   alertmanager_oversize:
     'An Alertmanager packet declares more than 128 KiB. Alertmanager would allocate up to 4 GiB for it.',
   alertmanager_malformed: 'An Alertmanager packet is not the protobuf message that Alertmanager accepts.',
-  label_foreign: "The traffic has another cluster's label.",
+  label_foreign: 'The traffic has a different cluster label than this ring.',
   label_missing: 'The traffic has no cluster label, and the current stage requires one.',
   peer_not_admitted:
     'The peer is not on the allowlist, and has not recently sent a cluster label that is unique to this ring.',
   peer_foreign:
-    "The peer's address recently sent another cluster's label over TCP, so its unlabelled traffic is not trusted.",
+    "The peer's address recently sent a different cluster label over TCP, so its unlabelled traffic is not trusted.",
   peer_changed: 'The member no longer responds at this address, so the address may now belong to another pod or host.',
   tls_unterminated:
     'The connection uses TLS, which this fence does not terminate, so its cluster label cannot be read.',

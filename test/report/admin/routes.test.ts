@@ -134,7 +134,7 @@ t.test('rejections, with what their reasons mean', async (t) => {
       { name: 'traces', leftOut: 4, rejections: [{ peer: '10.0.0.9:50000', reason: 'label_foreign', count: 1 }] },
       { name: 'logs' },
     ],
-    reasons: { label_foreign: "The traffic has another cluster's label." },
+    reasons: { label_foreign: 'The traffic has a different cluster label than this ring.' },
   });
   const unlisted = adminFence({ rejections: { rejections: () => [{ ...REJECTION, unlisted: true }] } });
   matches(t, JSON.parse((await get('/api/v1/rejections', processOf(unlisted))).body), {

@@ -49,7 +49,7 @@ t.test('the demo tells its story, and a merge shows as it happens', { skip }, as
   await sees('.story', 'and the rings merge');
   await page.click('.rings button:has(b:text("tempo-blue"))');
   await sees('#arrivals', /green-0.*From tempo-green. Introduced by/);
-  await sees('#knocks', /another cluster's label.*green-0.*labelled tempo-green/);
+  await sees('#knocks', /a different cluster label.*green-0.*labelled tempo-green/);
   await sees('#members tr', /green-1.*foreign/);
   await sees('figcaption', /[34] foreign, in the ring/);
   await eventually('the tab says so too', async () => /merged/.test(await page.title()));

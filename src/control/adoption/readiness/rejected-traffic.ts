@@ -63,7 +63,7 @@ function limitOf(reason: Reason, limits: StreamShieldLimits | undefined): number
 export const REMEDIES: Readonly<Record<Reason, string | undefined>> = {
   label_over_mtu: "shorten the cluster label, lower the app's packet size, raise the MTU, or force the stage change",
   peer_not_admitted: 'add that address to admit.cidrs',
-  peer_foreign: 'make sure that the other cluster stops using this address',
+  peer_foreign: 'make sure that no other cluster uses this address',
   tls_unterminated: 'set app.transport and the certificates under tls, or set tls.unterminated: pass',
   stream_unknown_type: 'check app.transport',
   label_empty: FIX_SENDER,
@@ -219,7 +219,7 @@ const JOIN_MS = 10_000;
 export const SHARED_ADDRESS_MS = 60_000;
 
 /** The usual cause of `peer_foreign` is a recycled address, which needs no fix. */
-const RECYCLED_ADDRESS_TEXT = `another cluster used the address. This problem clears once that cluster has not used the address for ${SHARED_ADDRESS_MS / 1_000} s. If the problem keeps recurring,`;
+const RECYCLED_ADDRESS_TEXT = `a sender with a different cluster label used the address. This problem clears once that sender has not used the address for ${SHARED_ADDRESS_MS / 1_000} s. If the problem keeps recurring,`;
 
 export function rejectedTraffic(sources: TrafficSources): RejectedTraffic[] {
   if (sources.rejected.length === 0) return [];

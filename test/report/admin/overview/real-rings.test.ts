@@ -133,7 +133,7 @@ t.test('a quiet ring, and then an outsider with a hostile name and label knocks'
   });
   matches(t, ring.outsiders.rows, [{ name, cluster, address: outsider.listen.address, rejected: 2 }]);
   matches(t, ring.rejections.rows, [
-    { name, sentence: "The traffic has another cluster's label.", excerpt: containing('push/pull') },
+    { name, sentence: 'The traffic has a different cluster label than this ring.', excerpt: containing('push/pull') },
   ]);
   matches(t, ring.peers.rows, [
     { name, labelState: 'foreign' },
