@@ -93,7 +93,7 @@ interface InspectionOptions {
   /** The pods of other rings. Their members are removed from gossip even if `quarantine` is false. */
   otherPods(): OtherPods;
   /** The pods of all rings, from which `otherPods` is derived. */
-  readonly pods?: Pick<PodDirectory, 'watch'> | undefined;
+  readonly pods?: PodDirectory | undefined;
   /**
    * How long a member or a hash ring instance may look foreign before it causes a warning. A configuration reload can
    * change the result.
@@ -193,6 +193,7 @@ function openInspection(options: InspectionOptions, keys: GossipKeys) {
     isUnfenced: (address, port) => mode.kind === 'transparent' && !isIntercepted(mode, port) && !own.has(address),
     quarantining: () => isQuarantining(options) && mayChange(),
     quarantineScope: () => ({ byGossip: options.quarantine(), pods: options.otherPods() }),
+    ringPods: options.pods && { directory: options.pods, ring: config.cluster },
   });
   const seals = createSeals({
     peers: config.memory.peers,

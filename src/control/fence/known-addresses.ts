@@ -9,7 +9,7 @@ import type { PeerRecord } from '../../core/gossip/peers.ts';
 import type { Stage } from '../../core/policy/stage.ts';
 import type { KnownAddresses } from '../../proxy/contract.ts';
 import type { Evidence } from '../adoption/readiness/evidence.ts';
-import { isAtForeignAddress, isForeignMember } from '../adoption/readiness/ownership.ts';
+import { hasForeignFence, mayBeForeignMember } from '../adoption/readiness/ownership.ts';
 
 type LabelTimes = Pick<PeerRecord, 'address' | 'lastOwnMs' | 'lastForeignMs'>;
 
@@ -18,9 +18,12 @@ export function knownAddresses(
   records: readonly LabelTimes[],
   stage: Stage,
 ): KnownAddresses {
-  const isMember = (row: Evidence) => isAliveOrSuspect(row) && !isForeignMember(row) && (row.admitted || row.ownMs > 0);
+  const isMember = (row: Evidence) =>
+    isAliveOrSuspect(row) && !mayBeForeignMember(row) && (row.admitted || row.ownMs > 0);
   const isBlocked = (row: Evidence) =>
-    isAtForeignAddress(row) || (stage === 'enforce' && row.unlabelled !== undefined && row.ownMs === 0);
+    mayBeForeignMember(row) ||
+    hasForeignFence(row) ||
+    (stage === 'enforce' && row.unlabelled !== undefined && row.ownMs === 0);
   const members = addressesOf(evidence.filter(isMember));
   const showedForeignLabel = records.filter(({ lastOwnMs, lastForeignMs }) => lastForeignMs > lastOwnMs);
   const listed = new Set(evidence.filter(({ admitted }) => admitted).map(({ address }) => address));

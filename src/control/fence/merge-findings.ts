@@ -11,12 +11,14 @@ import { MemberAddresses } from './member-addresses.ts';
 import type { FenceState } from './state.ts';
 
 /**
- * Omits alarms about the fence's own app. After a merge, another ring's gossip can mention the app before the app has
- * identified itself.
+ * Omits alarms about the ring's own pods and the fence's own app. After a merge, another ring's gossip can mention the
+ * app before the app has identified itself.
  */
 export function mergeAlarmsOf({ inspection: { gossip } }: FenceState, nowMs: number): readonly MergeAlarm[] {
   const isApp = ({ name, address }: MergeAlarm) => name === gossip?.app() && address === gossip.appAddress();
-  return gossip?.alarms(nowMs).filter((alarm) => !isApp(alarm)) ?? [];
+  return (
+    gossip?.alarms(nowMs).filter((alarm) => !isApp(alarm) && !gossip.foreignMembers.mayBeOwnPod(alarm, nowMs)) ?? []
+  );
 }
 
 export function mergeWarningsOf(fence: FenceState, nowMs: number): readonly MergeWarning[] {
@@ -27,7 +29,7 @@ export function mergeWarningsOf(fence: FenceState, nowMs: number): readonly Merg
   const wrongInstances = addresses.wrongInstances(gossip.instances(nowMs).instances, gossip.members(nowMs));
   const wrongIds = new Set(Array.from(wrongInstances, ({ key, id }) => JSON.stringify([key, id])));
   const confirmed = new Set(addresses.behindNat.flatMap(({ name, isConfirmed }) => (isConfirmed ? name : [])));
-  const isExplained = ({ kind, key, name, address, broughtBy, fromOtherRing }: MergeWarning): boolean => {
+  const isExplained = ({ kind, key, name, address, broughtBy, fromOtherRing, sinceMs }: MergeWarning): boolean => {
     const ip = hostOf(address) ?? '';
     if (addresses.isApp(name, ip)) return true;
     // If a name matches none of the patterns in the `admit.names` setting, keep the warning whatever the address is.
@@ -35,6 +37,9 @@ export function mergeWarningsOf(fence: FenceState, nowMs: number): readonly Merg
     // A deleted pod's address leaves the allowlist at once, but gossip lists its member and instances until the ring
     // notices that they are gone. A new owner of the address has a grace period of its own, which starts later.
     const isFromOtherRing = broughtBy !== undefined || fromOtherRing === true;
+    // These warnings have no grace period, so they can precede the listing of a new pod of ours.
+    if (isFromOtherRing && gossip.ownPods.mayInclude({ name, address: ip, firstMs: sinceMs, lastMs: nowMs }, nowMs))
+      return true;
     if (!isFromOtherRing && fence.adoption.admission.wasRecentlyListed(ip)) return true;
     const isUnusable = isHostLocal(ip) || fence.adoption.own.has(ip) || ip === gossip.appAddress();
     if (kind === 'member') {

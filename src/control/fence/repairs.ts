@@ -68,8 +68,11 @@ export function composeRepairs(parts: Parts, adoption: FenceAdoption, watch: () 
   const lostJoins = () => cutOffs().filter(({ cause }) => cause.code === 'join_lost');
   const factsWith = (admits: (address: string) => boolean): JoinFacts => {
     const listed = new Set(admission.listed());
+    const signsOf = gossip.signs(context.now());
+    // A list of pods can be stale, and a join cannot be undone. So a foreign cluster label always counts here.
+    const strictSignsOf: typeof signsOf = (name, address) => ({ ...signsOf(name, address), mayBeOwnPod: false });
     return {
-      ownershipOf: ownershipLookup(gossip.signs(context.now()), adoption.evidence.evidence()),
+      ownershipOf: ownershipLookup(strictSignsOf, adoption.evidence.evidence()),
       isListed: (address) => listed.has(address),
       isAdmitted: (address) => own.has(address) || admits(address),
     };

@@ -16,7 +16,7 @@
  * - The ring has only one member.
  */
 
-import { isForeignMember } from '../adoption/readiness/ownership.ts';
+import { mayBeForeignMember } from '../adoption/readiness/ownership.ts';
 import { knowsMembers, type Situation, whyUnreadable } from '../adoption/readiness/situation.ts';
 
 /**
@@ -92,7 +92,7 @@ export function isRingHealthy(situation: Situation): boolean {
     alive.length > 0 &&
     knowsMembers(situation) &&
     whyUnreadable(situation) === undefined &&
-    alive.every((row) => row.admitted && !row.leaving && !isForeignMember(row)) &&
+    alive.every((row) => row.admitted && !row.leaving && !mayBeForeignMember(row)) &&
     situation.evidence.every(({ state, listed, address }) => state !== 'suspect' && (!listed || taken.has(address)))
   );
 }

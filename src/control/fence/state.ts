@@ -34,7 +34,6 @@ import type { VetoedJoin } from '../identity/join-retries.ts';
 import type { MissingMember } from '../identity/missing-members.ts';
 import type { Rejoined } from '../identity/rejoin.ts';
 import type { UnreachableMember } from '../identity/unreachable-members.ts';
-import type { GatewayState } from '../telemetry/gateway-state.ts';
 import type { RecentRejections } from '../telemetry/recent-rejections.ts';
 import type { OwnAddresses } from './own-addresses.ts';
 import type { UnusedPort } from './unused-port.ts';
@@ -46,7 +45,6 @@ export interface FenceState {
     readonly clock: Clock;
     readonly stateFile?: Pick<StateFile, 'problem'> | undefined;
     readonly pods?: PodDirectory;
-    readonly podAt?: GatewayState['podAt'];
     readonly foundRunning?: boolean;
     readonly podUid?: string;
     readonly podRecords?: KnownPods;
@@ -256,20 +254,4 @@ export function labelledSenders(
   return context.peers
     .records(nowMs, 'addresses')
     .flatMap(({ address, lastOwnMs }) => (nowMs - lastOwnMs <= withinMs ? address : []));
-}
-
-/**
- * Returns the addresses that sent another ring's cluster label within memory.window. It looks at the rejected frames
- * and also at the peer records, because the fence keeps peer records at every stage.
- */
-export function foreignAddresses(
-  { config, rejections }: Pick<FenceState, 'config' | 'rejections'>,
-  nowMs: number,
-  records: readonly PeerRecord[],
-): ReadonlySet<string> {
-  const seen = new Set(rejections.foreignPeers(nowMs));
-  for (const { address, lastForeignMs } of records) {
-    if (lastForeignMs > 0 && nowMs - lastForeignMs <= config.memory.windowMs) seen.add(address);
-  }
-  return seen;
 }

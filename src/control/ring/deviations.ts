@@ -4,14 +4,13 @@
  */
 
 import { wallTime } from '../../base/process/clock.ts';
-import { instanceIds, type Tuple, tupleKey } from '../../core/gossip/gossip.ts';
+import { instanceIds, tupleKey } from '../../core/gossip/gossip.ts';
 import type { KvInstance } from '../../core/gossip/instances.ts';
 import { isAliveOrSuspect } from '../../core/gossip/members.ts';
 import type { MergeWarning } from '../../core/gossip/merge/warnings.ts';
 import { unusedKeys } from '../../core/gossip/unused-keys.ts';
 import { isHostLocal } from '../../core/gossip/wrong-addresses.ts';
 import { escapeBytes } from '../../core/protocol/codec/text.ts';
-import { ringIdOf } from '../../inputs/config/resolve.ts';
 import { ownershipLookup } from '../adoption/readiness/ownership.ts';
 import { MemberAddresses } from '../fence/member-addresses.ts';
 import type { FenceState } from '../fence/state.ts';
@@ -132,15 +131,6 @@ export function disputedAmong(
     if (label !== undefined) disputed.set(judged, escapeBytes(label));
   }
   return disputed;
-}
-
-/**
- * Whether the member has the name and the address of one of the ring's pods. Such a member is never disputed. If its
- * app gossips before its fence starts, it sends the app's own cluster label, which peers may take for another ring's.
- */
-export function isOwnPod({ env, config }: FenceState, { name, address }: Tuple): boolean {
-  const pod = env.podAt?.(address);
-  return pod?.rings.includes(ringIdOf(config)) === true && instanceIds(name).includes(pod.name);
 }
 
 interface Suspicions {

@@ -11,11 +11,11 @@ import { autoWaitMs } from '../adoption/readiness/fully-fenced.ts';
 import type { Step } from '../adoption/readiness/readiness.ts';
 import { hasOtherLabel, knowsMembers, whyUnreadable } from '../adoption/readiness/situation.ts';
 import { mergeAlarmsOf, mergeWarningsOf } from '../fence/merge-findings.ts';
+import { type MatchedTraffic, matchedTrafficOf } from '../fence/own-senders.ts';
 import { bypassOf, type FenceState, type KernelPathState, nextStage, readyToAdvance } from '../fence/state.ts';
 import { isPortUnconfirmed } from '../fence/unfenced-ports.ts';
 import type { Symptoms } from '../health/symptoms.ts';
 import type { CutOff } from '../identity/cut-off.ts';
-import type { ForeignTrafficReading } from '../telemetry/foreign-traffic-counts.ts';
 import { REJECTION_ROWS_MAX, type RejectionRow } from '../telemetry/recent-rejections.ts';
 import { hasWrongAppKey } from './deviations.ts';
 import { type HealthProblems, healthProblemsOf } from './health-problems.ts';
@@ -97,7 +97,7 @@ export interface FenceReading {
   readonly sources: readonly SourceStatus[];
   readonly alarms: readonly MergeAlarm[];
   readonly warnings: readonly MergeWarning[];
-  readonly foreignTraffic: ForeignTrafficReading;
+  readonly foreignTraffic: MatchedTraffic;
   readonly rejections: readonly RejectionRow[];
   /** The fence's recent downtime. Undefined if the fence has no kernel fallback. */
   readonly absences: Absences | undefined;
@@ -154,7 +154,7 @@ export function readFence(fence: FenceState, nowMs: number): FenceReading {
     sources: fence.adoption.admission.sources(),
     alarms: mergeAlarmsOf(fence, nowMs),
     warnings: mergeWarningsOf(fence, nowMs),
-    foreignTraffic: fence.rejections.foreignTraffic(nowMs),
+    foreignTraffic: matchedTrafficOf(fence, nowMs),
     rejections: fence.rejections.rejections(REJECTION_ROWS_MAX),
     absences: fence.path.absences?.(),
     kernelPath: fence.adoption.kernelPath.state(),

@@ -14,6 +14,7 @@ import {
   ownershipOf,
 } from '../adoption/readiness/ownership.ts';
 import { MemberAddresses } from '../fence/member-addresses.ts';
+import { mergeAlarmsOf } from '../fence/merge-findings.ts';
 import type { FenceState } from '../fence/state.ts';
 
 export interface ClassifiedMember extends Belonging {
@@ -35,7 +36,7 @@ export function classifiedMembers(fence: FenceState, addresses = new MemberAddre
   const rows = new Map(situation.evidence.map((row) => [row.name, row]));
   const nowMs = context.now();
   return gossip.members(nowMs).map((view) => {
-    const member = view.app ? { ...view, foreignLabel: undefined } : view;
+    const member = view.app || view.mayBeOwnPod ? { ...view, foreignLabel: undefined } : view;
     const row = rows.get(member.name);
     // `row` holds what the fence has observed about the member, and may be a second older than the member list. Ignore
     // it if the member has moved to another address since.
@@ -88,9 +89,12 @@ export function informedFences(fences: readonly FenceState[]): FenceState[] {
     .map(({ fence }) => fence);
 }
 
-function countAliveForeignMembers({ inspection: { gossip }, context }: FenceState): number {
+function countAliveForeignMembers(fence: FenceState): number {
+  const { gossip } = fence.inspection;
   if (gossip === undefined || gossip.alarmsRaised() === 0) return 0;
-  return gossip.alarms(context.now()).filter(({ name }) => isAliveOrSuspect({ state: gossip.stateOf(name) })).length;
+  return mergeAlarmsOf(fence, fence.context.now()).filter(({ name }) =>
+    isAliveOrSuspect({ state: gossip.stateOf(name) }),
+  ).length;
 }
 
 /**

@@ -18,14 +18,14 @@ import { STAGE_INDEX } from '../../core/policy/stage.ts';
 import { escapeBytes, escapeText } from '../../core/protocol/codec/text.ts';
 import { type DscpArrivals, marksOf, mergeMarks } from '../adoption/readiness/marks.ts';
 import { MemberAddresses, type MemberBehindNat } from '../fence/member-addresses.ts';
-import { type FenceState, foreignAddresses, peerRecords } from '../fence/state.ts';
+import { foreignAddresses } from '../fence/own-senders.ts';
+import { type FenceState, peerRecords } from '../fence/state.ts';
 import type { Onsets } from '../health/onsets.ts';
 import type { MissingMember } from '../identity/missing-members.ts';
 import type { LabelCount } from '../telemetry/foreign-labels.ts';
 import { alarmKey, warningKey } from '../telemetry/log/ring-log.ts';
 import {
   disputedAmong,
-  isOwnPod,
   otherKeysOf,
   type Split,
   type SuspectInstance,
@@ -104,11 +104,11 @@ interface MergedFences {
    * One record for each peer address. It comes from the fence that most recently received traffic from that address.
    */
   readonly peers: readonly PeerRecord[];
-  /** The addresses that sent a foreign label within memory.window. */
+  /** The addresses that sent a foreign label within memory.window, except those of the ring's own pods. */
   readonly foreignPeers: ReadonlySet<string>;
   /**
-   * The names of rejected foreign members, escaped for display. The key combines an address and a cluster label
-   * (`foreignNameKey`). The value is null if the fences saw several names for one key.
+   * The names of the members that were rejected for their cluster label, escaped for display. The key combines an
+   * address and that label (`foreignNameKey`). The value is null if the fences saw several names for one key.
    */
   readonly foreignNames: ReadonlyMap<string, string | null>;
   /** The zones of dskit's instances, by address. */
@@ -162,7 +162,7 @@ export async function mergeFences(ring: { readonly fences: readonly FenceState[]
     for (const address of foreignAddresses(fence, nowMs, records)) foreignPeers.add(address);
     const sighted = gossip?.foreignTuples(nowMs) ?? [];
     addForeignNames(foreignNames, sighted, reading);
-    for (const tuple of sighted) if (tuple.own && !isOwnPod(fence, tuple)) claims.set(tupleKey(tuple), tuple.label);
+    for (const tuple of sighted) if (tuple.own && !tuple.mayBeOwnPod) claims.set(tupleKey(tuple), tuple.label);
     marks = mergeMarks([marks ?? [], marksOf(fence.adoption.evidence.situation()) ?? []].flat());
     await nextTurn();
   }
@@ -232,8 +232,8 @@ function addForeignNames(
   { rejections }: FenceReading,
 ): void {
   const rejected = new Set(rejections.map(({ peer }) => peer.address));
-  for (const { name, address, label, own } of sighted) {
-    if (own || !rejected.has(address)) continue;
+  for (const { name, address, label, own, mayBeOwnPod } of sighted) {
+    if ((own && !mayBeOwnPod) || !rejected.has(address)) continue;
     const key = foreignNameKey(address, escapeBytes(label));
     const shown = escapeText(name);
     names.set(key, names.has(key) && names.get(key) !== shown ? null : shown);

@@ -389,6 +389,11 @@ export interface GossipSigns {
   readonly app?: boolean | undefined;
   /** If the member or instance belongs to another cluster, that cluster's label. */
   readonly foreignLabel: Uint8Array | undefined;
+  /**
+   * Whether it is one of the ring's pods, or is too new to tell, although it was mentioned under a foreign cluster
+   * label (own-pods.ts). If so, `foreignLabel` must not be reported.
+   */
+  readonly mayBeOwnPod?: boolean | undefined;
   /** Whether the member or hash ring instance has the same name and address as a pod of another ring. */
   readonly isOtherPod?: boolean | undefined;
   /** Whether the member or hash ring instance belonged to our ring and has died (former-members.ts). */
@@ -482,6 +487,7 @@ export function memberViews(
       lastHeardMs: shown === undefined || shown.ownMs === 0 ? undefined : shown.ownMs,
       fenced: app || shown?.fenced === true ? true : undefined,
       foreignLabel: signs.foreignLabel,
+      mayBeOwnPod: signs.mayBeOwnPod,
       isOtherPod: signs.isOtherPod,
       isFormer: signs.isFormer,
       isMisnamed: signs.isMisnamed,

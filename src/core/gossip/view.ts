@@ -44,6 +44,7 @@ import { ForeignMembers, type ForeignTuple } from './merge/foreign-members.ts';
 import { ForeignTable } from './merge/foreign-table.ts';
 import { NO_OTHER_PODS, type OtherPods } from './merge/other-pods.ts';
 import { foreignMembersInTable } from './merge/other-rings-table.ts';
+import { OwnPods, type RingPods } from './merge/own-pods.ts';
 import {
   createQuarantine,
   fateOfMessage,
@@ -111,6 +112,8 @@ export interface GossipViewOptions {
    * that the member is foreign.
    */
   quarantineScope?(): { readonly byGossip: boolean; readonly pods: OtherPods };
+  /** Set at a gateway. */
+  readonly ringPods?: RingPods | undefined;
 }
 
 /** The size limits of the tables, in entries. */
@@ -203,6 +206,8 @@ export class GossipView {
   lastMet: { readonly name: string; readonly address: string; readonly atMs: number } | undefined;
   /** The suspected and proven foreign members that appear in our own ring's gossip. */
   readonly foreignMembers: ForeignMembers;
+  /** Recognises the ring's own pods among the members that look foreign. */
+  readonly ownPods: OwnPods;
   /** Detects that the app advertises a port that bypasses the fence. Undefined if no bypass is possible. */
   readonly advertisedPort: AdvertisedPort | undefined;
   /** The peers with which a join has not succeeded. */
@@ -304,7 +309,17 @@ export class GossipView {
     };
     this.#quarantineRules = trackQuarantineRules(() => this.#identity, scope, tables, proven);
     this.#quarantine = { rules: NO_QUARANTINE_RULES, set: createQuarantine(NO_QUARANTINE_RULES) };
-    this.foreignMembers = new ForeignMembers({ ...tables, senders, addressRules: this.#addressRules });
+    const ownPods = new OwnPods({
+      pods: options.ringPods,
+      limit: limits.members,
+      isListed: (address) => this.#identity.dns?.includes(address) === true,
+      joinedMs(name, address) {
+        const member = members.get(name);
+        return member?.address === address ? member.addressSinceMs : undefined;
+      },
+    });
+    this.ownPods = ownPods;
+    this.foreignMembers = new ForeignMembers({ ...tables, senders, ownPods, addressRules: this.#addressRules });
   }
 
   /**
@@ -456,6 +471,7 @@ export class GossipView {
     const { outsideName } = createIdentity({ cidrs: [], names: this.#identity.names });
     return memberViews(this.#members, this.#senders, (member) => ({
       foreignLabel: this.foreignMembers.labelOf(member, nowMs),
+      mayBeOwnPod: this.foreignMembers.mayBeOwnPod(member, nowMs),
       isOtherPod: pods.scope !== undefined && isOtherPod(pods, member.name, member.address),
       isFormer: former.has(member),
       isMisnamed: member.outside !== undefined && outsideName(member.name),
@@ -473,7 +489,7 @@ export class GossipView {
     const former = new Set(
       this.#former(nowMs).map((one) => ('id' in one ? `${one.ip} ${one.id}` : `${one.address} ${one.name}`)),
     );
-    const labels = this.foreignMembers.labelsByPlace(nowMs);
+    const foreign = this.foreignMembers.byPlace(nowMs);
     const pods = this.#otherPods();
     const { outside, outsideName } = createIdentity(this.#identity);
     const appIds = instanceIds(this.app() ?? '');
@@ -482,9 +498,11 @@ export class GossipView {
       const isMisnamed = outsideName(name);
       if (address === undefined)
         return { foreignLabel: undefined, outside: isMisnamed ? 'name' : undefined, isMisnamed };
+      const sighting = foreign.get(`${address} ${name}`);
       return {
         app: address === appAddress && appIds.includes(name),
-        foreignLabel: labels.get(`${address} ${name}`),
+        foreignLabel: sighting?.label,
+        mayBeOwnPod: sighting?.mayBeOwnPod,
         isOtherPod: isOtherPod(pods, name, address),
         isFormer: former.has(`${address} ${name}`),
         outside: outside(name, address),
@@ -672,11 +690,12 @@ export class GossipView {
       heardMs: (address) => this.#senders.of(address, ANY_PORT)?.ownMs ?? 0,
     });
     if (found.length === 0) return found;
-    const labels = this.foreignMembers.labelsByPlace(nowMs);
+    const foreign = this.foreignMembers.byPlace(nowMs);
     const pods = this.#otherPods();
     return found.filter((one) => {
       const [name, address = ''] = 'id' in one ? [one.id, one.ip] : [one.name, one.address];
-      return !labels.has(`${address} ${name}`) && !isOtherPod(pods, name, address);
+      const isForeign = foreign.get(`${address} ${name}`)?.mayBeOwnPod === false;
+      return !isForeign && !isOtherPod(pods, name, address);
     });
   }
 
@@ -711,5 +730,6 @@ export class GossipView {
     this.#senders.prune(nowMs - SILENT_MS);
     this.#secondAddresses.prune(nowMs - SILENT_MS);
     this.foreignMembers.prune(nowMs - SILENT_MS);
+    this.ownPods.prune(nowMs);
   }
 }

@@ -5,7 +5,7 @@
  * exceptions: the ring's name was configured explicitly, or the ring already had outside members when the gateways
  * first saw it. An outside member is a member that is not on the allowlist.
  */
-import { isForeignMember } from '../../control/adoption/readiness/ownership.ts';
+import { mayBeForeignMember } from '../../control/adoption/readiness/ownership.ts';
 import { type FenceState, labelledSenders } from '../../control/fence/state.ts';
 import { isAliveOrSuspect } from '../../core/gossip/members.ts';
 import type { ReportedRing } from './messages.ts';
@@ -55,7 +55,7 @@ function memberAddressesOf(fence: FenceState): readonly string[] {
   const { evidence, stage, windowMs } = fence.adoption.evidence.situation();
   const isActive = stage !== 'observe';
   const members = evidence.filter(
-    (row) => isAliveOrSuspect(row) && !isForeignMember(row) && (row.hasRecentOwnLabel || isActive),
+    (row) => isAliveOrSuspect(row) && !mayBeForeignMember(row) && (row.hasRecentOwnLabel || isActive),
   );
   const joins = fence.inspection.gossip?.indirectJoins.all().filter(({ hasLabel }) => hasLabel || isActive) ?? [];
   // Include recent senders, because a member may be down at the moment, or may send from behind NAT.

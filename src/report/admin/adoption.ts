@@ -8,7 +8,7 @@ import { groups } from '../../base/process/group-by.ts';
 import { type Evidence, hasOutdatedFence, type ProbeLeg } from '../../control/adoption/readiness/evidence.ts';
 import { unusedFenceOf } from '../../control/adoption/readiness/idle.ts';
 import { marksOf } from '../../control/adoption/readiness/marks.ts';
-import type { Belonging } from '../../control/adoption/readiness/ownership.ts';
+import { type Belonging, reportedLabelOf } from '../../control/adoption/readiness/ownership.ts';
 import type { Step } from '../../control/adoption/readiness/readiness.ts';
 import type {
   Adoption,
@@ -207,7 +207,8 @@ function aliveFirst(a: Evidence, b: Evidence): number {
  */
 function showMember(row: Evidence, belonging: Belonging | undefined, clock: Clock): AdoptionMember {
   const { probe, fence, unlabelled } = row;
-  const { name, address, port, state, listed, admitted, ambiguous, foreignLabel, ownMs } = row;
+  const { name, address, port, state, listed, admitted, ambiguous, ownMs } = row;
+  const foreignLabel = reportedLabelOf(row);
   return {
     name: name === undefined ? null : escapeText(name),
     address,

@@ -19,7 +19,8 @@ import { type ClassifiedMember, classifiedMembers } from '../../control/ring/mem
 import type { KvInstance, KvKey } from '../../core/gossip/instances.ts';
 import type { MemberView } from '../../core/gossip/members.ts';
 import type { MergeAlarm } from '../../core/gossip/merge/alarms.ts';
-import type { ForeignSighting, Mention } from '../../core/gossip/merge/foreign-table.ts';
+import type { ForeignTuple } from '../../core/gossip/merge/foreign-members.ts';
+import type { Mention } from '../../core/gossip/merge/foreign-table.ts';
 import { alarmText, mentionText, warningText } from '../../core/gossip/merge/texts.ts';
 import type { MergeWarning } from '../../core/gossip/merge/warnings.ts';
 import { formatEndpoint } from '../../core/protocol/address.ts';
@@ -101,14 +102,14 @@ function showMember({ member, directEvidence, belongs, evidence }: ClassifiedMem
   };
 }
 
-function showForeign(sighting: ForeignSighting & { readonly own: boolean }, clock: Clock): ShownSighting {
-  const { name, address, port, label, firstMs, lastMs, broughtBy, own } = sighting;
+function showForeign(sighting: ForeignTuple, clock: Clock): ShownSighting {
+  const { name, address, port, label, firstMs, lastMs, broughtBy, own, mayBeOwnPod } = sighting;
   return {
     name: escapeText(name),
     address,
     port,
     label: escapeBytes(label),
-    own,
+    own: own || mayBeOwnPod,
     firstSeen: time(clock, firstMs),
     lastSeen: time(clock, lastMs),
     broughtBy: showMention(broughtBy, clock),

@@ -7,7 +7,8 @@ import { marksOf } from '../../control/adoption/readiness/marks.ts';
 import { objectionText } from '../../control/adoption/readiness/readiness.ts';
 import type { AdoptionStatus, FenceStatus, GossipStatus, Status } from '../../control/api/status.ts';
 import { mergeAlarmsOf, mergeWarningsOf } from '../../control/fence/merge-findings.ts';
-import { type FenceState, foreignAddresses, nextStage, readyToAdvance } from '../../control/fence/state.ts';
+import { foreignAddresses } from '../../control/fence/own-senders.ts';
+import { type FenceState, nextStage, readyToAdvance } from '../../control/fence/state.ts';
 import { alarmText, warningText } from '../../core/gossip/merge/texts.ts';
 import { type CounterReading, readCounters } from '../../core/policy/counters.ts';
 import { LABEL_STATES, type LabelState } from '../../core/policy/decide.ts';
@@ -135,7 +136,7 @@ function ringStatus(fence: FenceState, nowMs: number): GossipStatus | null {
   });
   return {
     members: gossip.memberCounts(nowMs),
-    foreignSightings: gossip.foreignTuples(nowMs).length,
+    foreignSightings: gossip.foreignTuples(nowMs).filter(({ mayBeOwnPod }) => !mayBeOwnPod).length,
     kvKeys: keys.length,
     instances: instances.length,
     mergeAlarms: findings(mergeAlarmsOf(fence, nowMs), (alarm) => ({

@@ -22,3 +22,8 @@ t.test('the kernel passes living members, and no listed address that is known to
   t.strictSame(knownAddresses(evidence, records, 'accept'), { members, foreign: ['buried', 'knocked'] });
   t.strictSame(knownAddresses(evidence, records, 'enforce').foreign, ['buried', 'knocked', 'unlabelled']);
 });
+
+t.test('a member with a foreign label is blocked even if it seems to be one of our pods', async (t) => {
+  const evidence = [row('pod', { state: 'alive', foreignLabel, mayBeOwnPod: true })];
+  t.strictSame(knownAddresses(evidence, [], 'accept'), { members: [], foreign: ['pod'] });
+});

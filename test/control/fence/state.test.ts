@@ -1,7 +1,7 @@
 /** What a fence tells its peers and its reports about its app and the senders that it has seen. */
 import t from 'tap';
+import { foreignAddresses } from '../../../src/control/fence/own-senders.ts';
 import {
-  foreignAddresses,
   labelledSenders,
   natEndpointOf,
   peerRecords,

@@ -306,6 +306,7 @@ function evidenceOf(
     leaving: admitted && sources.isLeaving(address),
     ambiguous,
     foreignLabel: member?.foreignLabel,
+    mayBeOwnPod: member?.mayBeOwnPod,
     isOtherPod: member?.isOtherPod,
     isFormer: member?.isFormer,
     outside: member?.outside,

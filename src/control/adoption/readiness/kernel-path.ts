@@ -14,7 +14,7 @@
 
 import { isAliveOrSuspect } from '../../../core/gossip/members.ts';
 import { type WhenDown, wireLabelMode } from '../../../core/policy/stage.ts';
-import { isAtForeignAddress } from './ownership.ts';
+import { hasForeignFence, mayBeForeignMember } from './ownership.ts';
 import { isWithinWindow, type Situation } from './situation.ts';
 import { membersText } from './texts.ts';
 
@@ -86,7 +86,8 @@ function ringObstacle(situation: Situation, facts: KernelPathFacts): string | un
   if (!isWithinWindow(tableMs, situation) || nowMs - tableMs > TABLE_MAX_AGE_MS)
     return 'the fence has not read the member list recently';
   const aliveMembers = evidence.filter(isAliveOrSuspect);
-  if (facts.hasMergeFindings || aliveMembers.some(isAtForeignAddress)) return 'foreign members may be in the ring';
+  const hasForeignSigns = aliveMembers.some((row) => mayBeForeignMember(row) || hasForeignFence(row));
+  if (facts.hasMergeFindings || hasForeignSigns) return 'foreign members may be in the ring';
   if (facts.rejectedMs > 0 && nowMs - facts.rejectedMs < CLOSED_AFTER_REJECTION_MS)
     return 'the fence rejected traffic or removed foreign members from gossip in the last minute';
   // While connections bypass the fence on the kernel path, the fence sees only a sample of gossip. It can then miss

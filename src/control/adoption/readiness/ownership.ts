@@ -5,6 +5,7 @@
  * Other questions need other proof, and have their own rules:
  * - May this address gossip with the app? policy/admission.ts and identity/address-owners.ts.
  * - Is this another ring's pod? merge/other-pods.ts and identity/neighbours.ts. Their answer is an input here.
+ * - Is this one of our pods, although it sends another label? merge/own-pods.ts. Its answer is an input too.
  * - Is the app at an address ours, although gossip does not show it as alive? identity/cut-off-cause.ts, which also
  *   judges that app's member list (fence/cut-off-probes.ts).
  * - Has an address proved since a given time that it is still ours? fence/repairs.ts.
@@ -61,14 +62,18 @@ export function ownershipOf(signs: GossipSigns, shown: Observed | undefined): Ow
   });
 }
 
+/** Returns the cluster label of the other ring that a member belongs to. Undefined for a pod of our own ring. */
+export function reportedLabelOf({ foreignLabel, mayBeOwnPod }: GossipSigns): Uint8Array | undefined {
+  return mayBeOwnPod ? undefined : foreignLabel;
+}
+
 /**
  * Being on the allowlist is no proof of ownership: rings share networks, and DNS keeps listing an address for a while
  * after it has been reassigned.
  */
-function ownerOf(
-  { app, foreignLabel, isOtherPod, isFormer, outside }: GossipSigns,
-  shown: Observed | undefined,
-): Owner {
+function ownerOf(signs: GossipSigns, shown: Observed | undefined): Owner {
+  const { app, isOtherPod, isFormer, outside } = signs;
+  const foreignLabel = reportedLabelOf(signs);
   const hasOwnFence = shown?.fence?.outcome === 'fence';
   if (foreignLabel !== undefined)
     return { is: 'foreign', by: hasForeignFence(shown) ? 'fence' : 'label', label: foreignLabel };
@@ -118,6 +123,14 @@ export function hasForeignFence(shown: Pick<Evidence, 'fence'> | undefined): boo
 export function isForeignMember(row: Evidence): boolean {
   const ownership = ownershipOf(row, row);
   return ownership.isStripped || (ownership.is === 'foreign' && ownership.by !== 'pod');
+}
+
+/**
+ * Like `isForeignMember`, but a foreign cluster label counts even if the member seems to be one of our pods. A list of
+ * pods can be stale, so use this wherever the result could allow more traffic.
+ */
+export function mayBeForeignMember(row: Evidence): boolean {
+  return row.foreignLabel !== undefined || isForeignMember(row);
 }
 
 /** Whether the member's address belongs to another ring, even if the member itself may have been ours. */

@@ -20,7 +20,7 @@ import { isBeforeLabelling, isFullyFenced, QUIET_MS, withoutEarlierFrames } from
 import { canJoinAt, isWithinOneStage, unusedFenceOf } from './idle.ts';
 import { joinText } from './joins.ts';
 import { exposedByStep } from './marks.ts';
-import { hasForeignFence, isForeignMember } from './ownership.ts';
+import { hasForeignFence, isForeignMember, reportedLabelOf } from './ownership.ts';
 import { lossAt, rejectedText } from './rejected-traffic.ts';
 import { isWithinWindow, type Situation, whyUnreadable } from './situation.ts';
 import {
@@ -448,7 +448,8 @@ function upNotes(
   superseded: ReadonlySet<Evidence>,
 ): string[] {
   const foreignNotes = situation.evidence.flatMap((row) => {
-    if (row.foreignLabel === undefined) {
+    const label = reportedLabelOf(row);
+    if (label === undefined) {
       return row.quarantined ? [`${whoText(row)} is quarantined as a foreign member: advancing cuts it off`] : [];
     }
     const stays = to === 'accept' && row.admitted && row.unlabelled !== undefined;
@@ -456,7 +457,7 @@ function upNotes(
     const what = stays
       ? `${why}, so its unlabelled gossip is allowed until the ring reaches the label stage`
       : 'advancing cuts it off, as intended';
-    return [`foreign member ${whoText(row)} (${quotedLabel(row.foreignLabel)}): ${what}`];
+    return [`foreign member ${whoText(row)} (${quotedLabel(label)}): ${what}`];
   });
   const dead = Array.from(superseded, (row) => `${whoText(row)} is dead, and another member has its address now`);
   const notes = [

@@ -10,6 +10,7 @@ import { isAliveOrSuspect, type Members } from '../members.ts';
 import { ANY_PORT, type SenderTable } from '../senders.ts';
 import type { MergeWatch } from './alarms.ts';
 import { type ForeignSighting, type ForeignTable, type Mention, type MentionedBy, mentionIn } from './foreign-table.ts';
+import type { OwnPods } from './own-pods.ts';
 
 /** The last frame with a foreign label from an address. */
 interface ForeignLabel {
@@ -27,6 +28,8 @@ interface Suspect extends ForeignLabel, Tuple {}
 export interface ForeignTuple extends ForeignSighting {
   /** Whether the member still counts as ours. */
   readonly own: boolean;
+  /** As in GossipSigns. */
+  readonly mayBeOwnPod: boolean;
 }
 
 interface ForeignMembersOptions {
@@ -34,6 +37,7 @@ interface ForeignMembersOptions {
   readonly senders: SenderTable;
   readonly foreign: ForeignTable;
   readonly merge: MergeWatch;
+  readonly ownPods: OwnPods;
   addressRules(nowMs: number): AddressRules;
 }
 
@@ -124,7 +128,8 @@ export class ForeignMembers {
    * member `name`, and uses the cluster label `label`. If `label` is undefined, the member belongs to our ring.
    */
   guarded(name: string, address: string, label: Uint8Array | undefined, atMs: number): void {
-    const { members, merge, addressRules } = this.#options;
+    const { members, foreign, merge, ownPods, addressRules } = this.#options;
+    if (foreign.size > 0 || label !== undefined) ownPods.recordFence(name, address, label === undefined, atMs);
     const member = members.get(name);
     // Ignore the other fence's report if gossip listed the member at this address only afterwards. Such a report
     // describes the previous owner of the address.
@@ -143,34 +148,43 @@ export class ForeignMembers {
     return foreign.size === 0 ? undefined : merge.foreignLabel(tupleKey(member), nowMs);
   }
 
+  /** Whether the member was mentioned under a foreign label, but is or may be one of the ring's pods. */
+  mayBeOwnPod(member: Tuple, nowMs: number): boolean {
+    const { foreign, ownPods } = this.#options;
+    const sighting = foreign.size === 0 ? undefined : foreign.get(tupleKey(member));
+    return sighting !== undefined && ownPods.mayInclude(sighting, nowMs);
+  }
+
   /**
-   * Returns the labels of foreign members and their dskit instances, keyed by "address name". The key needs both parts,
-   * because one of our members may have the same address or the same name.
+   * Returns the foreign members, keyed by "address name" of each member and of its dskit instances. The key needs both
+   * parts, because one of our members may have the same address or the same name.
    */
-  labelsByPlace(nowMs: number): ReadonlyMap<string, Uint8Array> {
+  byPlace(nowMs: number): ReadonlyMap<string, ForeignTuple> {
     const { members, foreign, merge } = this.#options;
-    const labels = new Map<string, Uint8Array>();
-    if (foreign.size === 0) return labels;
+    const places = new Map<string, ForeignTuple>();
+    if (foreign.size === 0) return places;
     const ours = new Set(members.aliveOrSuspect().flatMap((one) => (this.labelOf(one, nowMs) ? [] : one.address)));
-    for (const { name, address, label, own } of this.tuples(nowMs)) {
+    for (const tuple of this.tuples(nowMs)) {
+      const { name, address, own } = tuple;
       const member = members.get(name);
       const isMember = member?.address === address;
       // Shortly after startup, the fence does not know all of our members yet. So a member that only another ring's
       // gossip has mentioned may still be ours. Skip such members during that time.
       if (own || (!isMember && merge.warmingUp(nowMs))) continue;
-      if (isMember && this.labelOf(member, nowMs) !== undefined) labels.set(`${address} ${name}`, label);
-      if (!ours.has(address)) for (const id of instanceIds(name)) labels.set(`${address} ${id}`, label);
+      if (isMember && this.labelOf(member, nowMs) !== undefined) places.set(`${address} ${name}`, tuple);
+      if (!ours.has(address)) for (const id of instanceIds(name)) places.set(`${address} ${id}`, tuple);
     }
-    return labels;
+    return places;
   }
 
   /** Returns all members that were mentioned in gossip with a foreign cluster label. */
   tuples(nowMs: number): ForeignTuple[] {
-    const { foreign, merge } = this.#options;
+    const { foreign, merge, ownPods } = this.#options;
     return Array.from(foreign.entries(), ([key, sighting]) => {
       const { name, address, port, label, firstMs, lastMs, broughtBy } = sighting;
       const own = !merge.belongsToOtherCluster(key, sighting, nowMs);
-      return { name, address, port, label, firstMs, lastMs, broughtBy, own };
+      const mayBeOwnPod = ownPods.mayInclude(sighting, nowMs);
+      return { name, address, port, label, firstMs, lastMs, broughtBy, own, mayBeOwnPod };
     });
   }
 

@@ -6,6 +6,7 @@
 import type { Clock } from '../../../base/process/clock.ts';
 import { groups } from '../../../base/process/group-by.ts';
 import { trafficText } from '../../../control/adoption/readiness/texts.ts';
+import { combinedMatch, type MatchedSender, mayBeOwnSender } from '../../../control/fence/own-senders.ts';
 import { type ClassifiedMember, isBehindOtherFence, isPresent } from '../../../control/ring/members.ts';
 import {
   FOREIGN_TRAFFIC_WINDOW_MS,
@@ -46,13 +47,14 @@ interface Cluster extends Total {
 export function foreignTrafficOf(ring: RingReading): Pick<RingOverview, 'knocks' | 'outsiders' | 'outsideClusters'> {
   const alive = ring.members.filter(({ member }) => isAliveOrSuspect(member));
   const inside = new Map(alive.map((one) => [one.member.address, otherRingOf(one, ring)]));
-  const knockers = joinKnockers(ring, inside);
+  const senders = joinKnockers(ring, inside);
+  const knockers = senders.filter((sender) => !mayBeOwnSender(sender));
   const isInside = ({ address, label }: RejectedSender) => inside.get(address) === label;
   const isMember = (knocker: RejectedSender) => knocker.label === '' && isInside(knocker);
   const outsiders = knockers.filter((knocker) => !isInside(knocker));
   const outside = clustersOf(knockers.filter((knocker) => !isMember(knocker)));
   return {
-    knocks: answerOf(ring, outside, knockers.filter(isMember)),
+    knocks: answerOf(ring, outside, knockers.filter(isMember), senders.filter(mayBeOwnSender)),
     outsiders: bounded(outsiders, OUTSIDERS_MAX, (row) => ({
       name: ring.foreignName(row.address, row.label),
       address: row.address,
@@ -79,13 +81,18 @@ function showTotal({ label, rejected, letIn, lastMs }: RejectedSender | Cluster,
  * Merges the fences' rows into one row per address and cluster label. If an address is known to belong to a cluster,
  * its unlabelled frames count towards that cluster.
  */
-function joinKnockers({ fences, otherRingAt }: RingReading, inside: ReadonlyMap<string, string>): RejectedSender[] {
+function joinKnockers({ fences, otherRingAt }: RingReading, inside: ReadonlyMap<string, string>): MatchedSender[] {
   const all = fences.flatMap(({ foreignTraffic }) => foreignTraffic.senders);
   const labels = new Map(all.filter(({ label }) => label !== '').map(({ address, label }) => [address, label]));
   const labelOf = ({ address, label }: RejectedSender) =>
     label || (inside.get(address) ?? labels.get(address) ?? otherRingAt(address) ?? '');
   return groups(all, (row) => `${row.address} ${labelOf(row)}`)
-    .map((rows) => ({ address: rows[0].address, label: labelOf(rows[0]), ...totalOf(rows) }))
+    .map((rows) => ({
+      address: rows[0].address,
+      label: labelOf(rows[0]),
+      podMatch: combinedMatch(rows.map(({ podMatch }) => podMatch)),
+      ...totalOf(rows),
+    }))
     .sort((a, b) => compareText(a.label, b.label) || compareText(a.address, b.address));
 }
 
@@ -106,16 +113,22 @@ function clustersOf(knockers: readonly RejectedSender[]): Cluster[] {
 
 /**
  * Builds the summary of foreign traffic. `members` lists the ring's alive members whose frames were rejected for having
- * no cluster label. They may really belong to this ring, so the summary does not call them foreign.
+ * no cluster label. They may really belong to this ring, so the summary does not call them foreign. `pods` lists the
+ * ring's own pods that sent a different cluster label.
  */
-function answerOf(ring: RingReading, outside: readonly Cluster[], members: readonly RejectedSender[]): ForeignTraffic {
-  const { rejected, letIn } = totalOf([...outside, ...members]);
+function answerOf(
+  ring: RingReading,
+  outside: readonly Cluster[],
+  members: readonly RejectedSender[],
+  pods: readonly MatchedSender[],
+): ForeignTraffic {
+  const { rejected, letIn } = totalOf([...outside, ...members, ...pods]);
   if (rejected + letIn === 0) return nobody(ring);
   const isObserving = ring.lowest.stage === 'observe';
   const isLetIn = letIn > 0 && (rejected === 0 || isObserving);
   const outcome = isLetIn ? 'allowed' : 'rejected';
   const labels = outside.map(({ label }) => label).filter((label) => label !== '');
-  const who = andList([...outsidersText(outside), ...membersText(ring, members)]);
+  const who = andList([...outsidersText(outside), ...membersText(ring, members), ...podsText(pods)]);
   const name = labels.length > 0 ? nameList(labels) : who;
   const atLeast = ring.fences.every(({ foreignTraffic }) => foreignTraffic.isComplete) ? '' : 'at least ';
   const traffic = `${atLeast}${trafficText(rejected + letIn, figure)} from ${who} ${periodOf(ring)}`;
@@ -142,6 +155,15 @@ function membersText({ members }: RingReading, senders: readonly RejectedSender[
     ...(own === 0 ? [] : [`${some(own, 'member')} of this ring`]),
     ...(unconfirmed === 0 ? [] : [some(unconfirmed, 'unconfirmed member')]),
   ];
+}
+
+function podsText(senders: readonly MatchedSender[]): string[] {
+  const own = senders.filter(({ podMatch }) => podMatch === 'own').length;
+  const pending = senders.length - own;
+  const phrases: string[] = [];
+  if (own > 0) phrases.push(`${some(own, 'member')} of this ring with a different cluster label`);
+  if (pending > 0) phrases.push(some(pending, 'unidentified sender'));
+  return phrases;
 }
 
 /**

@@ -2,6 +2,7 @@
 import type { FenceReport } from '../../../../src/control/adoption/readiness/evidence.ts';
 import { composeEvidence } from '../../../../src/control/fence/evidence.ts';
 import { createRecentRejections } from '../../../../src/control/telemetry/recent-rejections.ts';
+import type { PodDirectory } from '../../../../src/core/gossip/merge/pod-directory.ts';
 import type { PeerRecord } from '../../../../src/core/gossip/peers.ts';
 import { createGossipView } from '../../../../src/core/gossip/view.ts';
 import { createAdmission, NO_ADMISSION_RULES } from '../../../../src/core/policy/admission.ts';
@@ -23,6 +24,8 @@ interface FedOptions {
   /** The numbers of the members whose marks do not arrive. With it, every member answers labelled pings. */
   readonly unmarked?: readonly number[];
   readonly addressOf?: (member: number) => string;
+  /** The pods that its gateway knows. */
+  readonly pods?: PodDirectory;
 }
 
 const WARM_UP_MS = 10_000;
@@ -40,6 +43,7 @@ export function fedFence(options: FedOptions = {}) {
     identity,
     graceMs: 60_000,
     proven: () => false,
+    ringPods: options.pods && { directory: options.pods, ring: config.cluster },
     isAppPort: (address, port) =>
       config.mode.kind === 'listen' && address === addressOf(app) && port === config.mode.app.port,
   });

@@ -4,12 +4,15 @@ import t from 'tap';
 import type { FenceState } from '../../../../src/control/fence/state.ts';
 import { countAlive } from '../../../../src/control/ring/members.ts';
 import { FLOOD_PER_SECOND, REJECTED_SENDERS_MAX } from '../../../../src/control/telemetry/foreign-traffic-counts.ts';
+import { LISTING_DELAY_MS } from '../../../../src/core/gossip/merge/own-pods.ts';
+import { PodDirectory } from '../../../../src/core/gossip/merge/pod-directory.ts';
 import { namePattern } from '../../../../src/report/admin/overview/merge.ts';
 import type { RingOverview } from '../../../../src/report/admin/overview/model.ts';
 import { overviewOf, ROWS_MAX } from '../../../../src/report/admin/overview/overview.ts';
 import { changed } from '../../../control/fence/state-kit.ts';
 import { ringsOf } from '../../../control/ring/rings-kit.ts';
 import { alive, dead, row, START_MS } from '../../../core/gossip/frames.ts';
+import { listPod } from '../../../core/gossip/merge/list-pod.ts';
 import { BASE, mergedRing, ringPair } from '../../../core/gossip/merged-ring.ts';
 import { containing, lacks, matches, startingWith } from '../../../matches.ts';
 import { gatewayState, podState } from '../gateway-state.ts';
@@ -196,11 +199,14 @@ for (const when of ['during the warm-up', 'after its cluster has heard of ours']
 
 t.test("a member that runs in one of the ring's pods is not disputed", async (t) => {
   const verdictWith = (pod: { name: string; rings: string[] }) => {
-    const fence = fedFence({ stage: 'observe', settings: { admit: {} } });
+    const pods = new PodDirectory();
+    listPod(pods, pod.name, '10.0.9.0', { rings: pod.rings });
+    const fence = fedFence({ stage: 'observe', settings: { admit: {} }, pods });
     fence.claim('new-0-0123abcd', '10.0.9.0');
     fence.pass(1_500);
     fence.hear(alive('new-0-0123abcd', '10.0.9.0'));
-    return verdictOf({ ...fence, env: { ...fence.env, podAt: () => pod } });
+    fence.pass(LISTING_DELAY_MS);
+    return verdictOf(fence);
   };
   lacks(t, await verdictWith({ name: 'new-0', rings: ['tempo.prod'] }), /also lists/);
   matches(t, await verdictWith({ name: 'new-1', rings: ['tempo.prod'] }), /also lists/);
