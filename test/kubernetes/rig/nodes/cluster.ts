@@ -1,7 +1,7 @@
 /** Two real nodes, each with a kubelet, containerd, CNI and kube-proxy. The scripts in cluster/ start them; its README says how they are contained. */
 import { type ChildProcessWithoutNullStreams, execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { cpSync, existsSync, rmSync } from 'node:fs';
+import { cpSync, existsSync, readdirSync, rmSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { join } from 'node:path';
 import type { Test } from 'tap';
@@ -45,6 +45,8 @@ export interface Cluster {
   /** The next pod of this address's node gets the address, if it is free. */
   chooseNextAddress(address: string): Promise<void>;
   cutPower(node: NodeNumber): Promise<void>;
+  /** Removes a node as a cloud does. Only its images stay, and its next boot is that of a new node. */
+  removeNode(node: NodeNumber): Promise<void>;
   /** Resolves when the node's new kubelet has said that it is ready. */
   boot(node: NodeNumber): Promise<void>;
 }
@@ -109,6 +111,23 @@ export async function startCluster(t: Test): Promise<Cluster> {
     },
     async cutPower(node) {
       await script('node', ['stop', `${node}`]);
+    },
+    async removeNode(node) {
+      await script('node', ['stop', `${node}`]);
+      await run('kubectl', 'delete', 'node', `node${node}`);
+      // The pod garbage collector would do the same after about a minute.
+      await run(
+        'kubectl',
+        'delete',
+        'pods',
+        '-A',
+        `--field-selector=spec.nodeName=node${node}`,
+        '--force',
+        '--wait=false',
+      );
+      const disk = folder(node, 'lib');
+      for (const entry of readdirSync(disk).filter((one) => one !== 'containerd'))
+        rmSync(join(disk, entry), { recursive: true });
     },
     async boot(node) {
       // The API server goes on calling a node ready for some 50 s after a power cut, so only a new heartbeat tells.

@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Test } from 'tap';
 import { type ChartShape, type Component, GOSSIP_PORT, portsOf, TEMPO } from '../../../lab/chart-shapes.ts';
-import { type Cluster, PATIENCE_MS } from './cluster.ts';
+import { type Cluster, type NodeNumber, PATIENCE_MS } from './cluster.ts';
 import { SERVING_IMAGE } from './member-images.ts';
 import { memberLogs, NAMESPACE, podTemplateOf, type Ring } from './rings.ts';
 
@@ -38,23 +38,55 @@ const LOGS_VOLUME = { name: 'logs', hostPath: { path: '/var/log/members', type: 
 const LOGS_MOUNT = { name: 'logs', mountPath: '/logs' };
 const POD_IP = { name: 'POD_IP', valueFrom: { fieldRef: { fieldPath: 'status.podIP' } } };
 
-/** Installs the ring without a cluster label. Resolves with the directory of its chart. */
-export async function installServingRing(t: Test, cluster: Cluster, ring: Ring): Promise<string> {
+/** Options for a dskit ring. */
+export interface ServingOptions {
+  /** The node of all pods. By default, the workloads alternate between the nodes. */
+  readonly node?: NodeNumber;
+  /** The app's own cluster label. By default, it has none. */
+  readonly label?: string;
+}
+
+/** Installs the ring. Resolves with the directory of its chart. */
+export async function installServingRing(
+  t: Test,
+  cluster: Cluster,
+  ring: Ring,
+  options: ServingOptions = {},
+): Promise<string> {
   const chart = mkdtempSync(join(tmpdir(), 'ringfence-app-chart-'));
   t.teardown(() => rmSync(chart, { recursive: true }));
   mkdirSync(join(chart, 'templates'));
   const write = (file: string, content: object) => writeFileSync(join(chart, file), JSON.stringify(content));
   write('Chart.yaml', { apiVersion: 'v2', name: ring.app, version: CHART_VERSION });
   write('values.yaml', VALUES);
-  const objects = ring.app === 'alertmanager' ? alertmanagerObjects(ring) : tempoObjects(ring);
+  const objects = ring.app === 'alertmanager' ? alertmanagerObjects(ring) : tempoObjects(ring, options);
   for (const object of objects) write(`templates/${object.kind}-${object.metadata.name}.yaml`, object);
   const wait = ['--wait', `--timeout=${PATIENCE_MS / 1_000}s`];
   await cluster.run('helm', 'install', ring.name, chart, '-n', NAMESPACE, ...wait);
   return chart;
 }
 
+/**
+ * Creates or scales a second StatefulSet of a component, whose pods are scheduled once their node is ready. The
+ * queriers lack the `part-of` label, as Cortex's do.
+ */
+export function applyExtraPods(
+  cluster: Cluster,
+  ring: Ring,
+  component: Component,
+  { node, label = '' }: ServingOptions & { readonly node: NodeNumber },
+): Promise<void> {
+  const labels = labelsOf(ring, component.name);
+  if (component.name === 'querier') delete labels['app.kubernetes.io/part-of'];
+  const placement = { nodeSelector: { 'kubernetes.io/hostname': `node${node}` } };
+  const workload = tempoWorkload(ring, component, { name: extraWorkloadOf(ring, component), labels, label, placement });
+  return cluster.apply([workload], '-n', NAMESPACE);
+}
+
+export const extraWorkloadOf = (ring: Ring, { name }: Component): string => `${ring.name}-${name}-extra`;
+
 /** Starts the ring's client, which runs until the end of the test. */
-export function startClient(cluster: Cluster, ring: Ring): Promise<void> {
+export function startClient(cluster: Cluster, ring: Ring, node?: NodeNumber): Promise<void> {
   const name = clientOf(ring);
   const host = (component: string) => `${hostOf(`${ring.name}-${component}`)}:${SERVING_TEMPO.httpPort}`;
   const args =
@@ -73,7 +105,12 @@ export function startClient(cluster: Cluster, ring: Ring): Promise<void> {
       apiVersion: 'v1',
       kind: 'Pod',
       metadata: { name, namespace: NAMESPACE, labels: { client: name } },
-      spec: { automountServiceAccountToken: false, containers: [container], volumes: [LOGS_VOLUME] },
+      spec: {
+        ...(node && { nodeName: `node${node}` }),
+        automountServiceAccountToken: false,
+        containers: [container],
+        volumes: [LOGS_VOLUME],
+      },
     },
   ]);
 }
@@ -91,17 +128,35 @@ interface ChartObject {
   readonly metadata: { readonly name: string };
 }
 
-function tempoObjects(ring: Ring): readonly ChartObject[] {
+function tempoObjects(ring: Ring, { node, label = TEMPO_LABEL }: ServingOptions): readonly ChartObject[] {
   const { components, httpPort } = SERVING_TEMPO;
   const clients = components.filter(({ role }) => role === 'client');
+  const workloads = components.map((component, index) =>
+    tempoWorkload(ring, component, {
+      name: `${ring.name}-${component.name}`,
+      labels: labelsOf(ring, component.name),
+      label,
+      // Each workload stays on one node, so that an ingester finds its data again.
+      placement: { nodeName: `node${node ?? 1 + (index % 2)}` },
+    }),
+  );
   return [
     headlessService(ring, GOSSIP_PORT),
-    ...clients.map(({ name }) => service(`${ring.name}-${name}`, labelsOf(ring, name), httpPort)),
-    ...components.map((component, index) => tempoWorkload(ring, component, index)),
+    ...clients.map(({ name }) => service(`${ring.name}-${name}`, componentLabelsOf(ring, name), httpPort)),
+    ...workloads,
   ];
 }
 
-function tempoWorkload(ring: Ring, { name, role, replicas }: Component, index: number): ChartObject {
+interface Workload {
+  readonly name: string;
+  readonly labels: Readonly<Record<string, string>>;
+  /** The app's cluster label. */
+  readonly label: string;
+  /** The fields of the pod's spec that choose its node. */
+  readonly placement: object;
+}
+
+function tempoWorkload(ring: Ring, { role, replicas }: Component, workload: Workload): ChartObject {
   const container = {
     name: 'member',
     image: SERVING_IMAGE,
@@ -110,7 +165,7 @@ function tempoWorkload(ring: Ring, { name, role, replicas }: Component, index: n
       POD_IP,
       { name: 'ROLE', value: role },
       { name: 'DATA_DIR', value: '/data' },
-      { name: 'CLUSTER_LABEL', value: TEMPO_LABEL },
+      { name: 'CLUSTER_LABEL', value: workload.label },
       { name: 'INGESTER_FLAGS', value: SERVING_TEMPO.flags.join(' ') },
     ],
     ports: portsOf(SERVING_TEMPO),
@@ -118,14 +173,13 @@ function tempoWorkload(ring: Ring, { name, role, replicas }: Component, index: n
     resources: { requests: { cpu: role === 'idle' ? '20m' : '60m' } },
     volumeMounts: [LOGS_MOUNT, { name: 'data', mountPath: '/data' }],
   };
-  // Each workload stays on one node, so that an ingester finds its data again.
   const spec = {
-    nodeName: `node${1 + (index % 2)}`,
+    ...workload.placement,
     containers: [container],
     volumes: [LOGS_VOLUME, { name: 'data', hostPath: { path: '/var/lib/traces', type: 'DirectoryOrCreate' } }],
   };
-  const template = { metadata: { labels: labelsOf(ring, name) }, spec };
-  return statefulSet(`${ring.name}-${name}`, { replicas, podManagementPolicy: 'Parallel', template });
+  const template = { metadata: { labels: workload.labels }, spec };
+  return statefulSet(workload.name, { replicas, podManagementPolicy: 'Parallel', template });
 }
 
 function alertmanagerObjects(ring: Ring): readonly ChartObject[] {
@@ -160,9 +214,15 @@ function alertmanagerObjects(ring: Ring): readonly ChartObject[] {
 }
 
 /** Gateways do not select the pods of a control ring. */
-function labelsOf({ name, isFenced }: Ring, component: string): Record<string, string> {
-  const own = { 'app.kubernetes.io/instance': name, 'app.kubernetes.io/component': component };
-  return isFenced ? { ...own, 'app.kubernetes.io/name': TEMPO.app, 'app.kubernetes.io/part-of': 'memberlist' } : own;
+function labelsOf(ring: Ring, component: string): Record<string, string> {
+  const own = componentLabelsOf(ring, component);
+  return ring.isFenced
+    ? { ...own, 'app.kubernetes.io/name': TEMPO.app, 'app.kubernetes.io/part-of': 'memberlist' }
+    : own;
+}
+
+function componentLabelsOf({ name }: Ring, component: string): Record<string, string> {
+  return { 'app.kubernetes.io/instance': name, 'app.kubernetes.io/component': component };
 }
 
 function headlessService({ name }: Ring, port: number): ChartObject {
