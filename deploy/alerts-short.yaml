@@ -87,7 +87,7 @@ groups:
           (
             label_replace((
               max by (cluster, ring) (ringfence_signal{signal="coverage", state="bad"})
-              or max by (cluster, ring) (ringfence_finding{code=~"gossip_past_fence|gossip_port_differs|peer_port_not_fenced|gossip_unfenced|kernel_unsupported|port_not_fenced"})
+              or max by (cluster, ring) (ringfence_finding{code=~"pods_waiting|gossip_past_fence|gossip_port_differs|peer_port_not_fenced|gossip_unfenced|kernel_unsupported|port_not_fenced"})
             ), "signal", "coverage", "", "")
             or label_replace((
               max by (cluster, ring) (ringfence_signal{signal="freshness", state="bad"})

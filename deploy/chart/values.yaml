@@ -10,12 +10,16 @@
 # `enabled: false` installs no gateway, for clusters that allow only the webhook.
 gateway: { enabled: true }
 
-# Adds a fence as a sidecar to new pods that opt in: docs/install/webhook.md.
+# The admission webhook: docs/reference/webhook.md.
 webhook:
+  # Adds a fence as a sidecar to new pods that opt in: docs/install/webhook.md.
   enabled: false
-  # Makes the app in a new member pod wait until the gateway has fenced the pod: docs/install/kubernetes.md.
-  # Restart existing members to apply it. It does not need `enabled`.
-  awaitGateway: false
+  # Makes the app in a new member pod wait until the gateway has fenced the pod. It does not need `enabled`.
+  # auto: if the pod's ring is above observe, or is configured to advance. true: at every stage. false: never.
+  # If this is unset, `helm install` chooses auto, `helm upgrade` changes nothing, and `helm template` chooses false.
+  # awaitGateway: auto
+  # How long a pod's first start waits. Later starts, such as after a reboot, wait 60 s.
+  # awaitTimeout: 10m
   # What happens while the webhook is down. Fail: pods that opted in are not created. Ignore: they start without a fence, and their ring may reject them.
   failurePolicy: Fail
   # What happens to a pod that cannot have a fence. skip: it starts without one, with the reason in an annotation. deny: it is not created.
@@ -33,7 +37,8 @@ webhook:
   # The API server must be able to reach the webhook's pods on this port.
   port: 9443
   resources:
-    requests: { cpu: 20m, memory: 96Mi }
+    # With only awaitGateway=auto, the default requests are 0, so that the chart fits wherever its gateways do.
+    # requests: { cpu: 20m, memory: 96Mi }
     limits: { memory: 512Mi }
   nodeSelector: { kubernetes.io/os: linux }
   tolerations: []

@@ -182,9 +182,9 @@ const WRITTEN_ALERTS: readonly Alert[] = [
   {
     name: 'RingfencePodsWaiting',
     severity: 'warning',
-    expr: 'ringfence_gateway_pods{state="waiting"} > 0',
+    expr: 'ringfence_gateway_pods{state="waiting"} > 0 or ringfence_finding{code="pods_waiting"}',
     for: '5m',
-    summary: `Gateway ${THE_TARGET} has pods that are waiting for a fence.`,
+    summary: `{{ with $labels.ring }}Ring {{ . }}{{ else }}Gateway ${THE_TARGET}{{ end }} has pods that are waiting for a fence.`,
     description:
       'A pod normally gets its fence within a second. Run `ringfence status` in that gateway to see each pod and the cause.',
   },

@@ -10,8 +10,8 @@ const INTRODUCTION = `<!-- \`npm run docs\` writes this page from src/report/fin
 Findings explain [signals](health.md#signals), and report other conditions. A **problem** needs action now, a **warning** needs
 investigation, and a **note** is informational. \`ringfence status\` shows the affected members and the cause.
 
-<a name="alerts"></a>Each entry gives the level, and any alert with its severity and delay. To see which process raised an alert, query
-\`ringfence_finding\`. [Alerts](alerts.md) covers the others.
+<a name="alerts"></a>Alerts are listed with their severity and delay. \`ringfence_finding\` shows which process raised one.
+See also [the other alerts](alerts.md).
 
 Scripts should [match codes](../reference/api.md#finding-codes), because messages can change.`;
 
@@ -38,6 +38,8 @@ const GUIDES: Readonly<Record<string, readonly FindingCode[]>> = {
   '../operate/stages.md': ['not_protected', 'half_labelled'],
   '../reference/encryption.md#wrong-keys': ['app_key_wrong', 'member_key_differs', 'keys_wrong'],
   '../reference/encryption.md#renewal': ['certificate_problem'],
+  '../reference/webhook.md#if-an-app-does-not-start': ['pods_waiting'],
+  '../design/joins.md#which-pods-can-start-unfenced': ['start_unfenced'],
   '../reference/settings.md#changes-while-the-fence-runs': ['config_refused'],
 };
 

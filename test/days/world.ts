@@ -103,6 +103,7 @@ function helmArguments({ version, stage, stageOfRing, rollout }: Values): readon
     `gateway.stage=${stage}`,
     ...KEY_MOUNT,
     `podAnnotations.rollout=number-${rollout}`,
+    gateways.WITHOUT_WAIT,
   ];
   return [version.chart, ...gateways.set(values), '--set-json', `gateway.rings=${JSON.stringify(rings)}`];
 }

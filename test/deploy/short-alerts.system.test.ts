@@ -144,3 +144,17 @@ t.test('gateways that are gone', { skip }, async (t) => {
   }));
   testRules(t, groups, RULE_FILE);
 });
+
+t.test('a pod that waits for its fence fires an alert before its first start times out', { skip }, async (t) => {
+  const firing = (eval_time: string, ...names: readonly string[]) => ({
+    expr: 'group by (alertname) (ALERTS{alertstate="firing"})',
+    eval_time,
+    exp_samples: names.map((alertname) => ({ labels: seriesName('', { alertname }), value: 1 })),
+  });
+  const group = {
+    interval: '1m',
+    input_series: [{ series: 'ringfence_finding{ring="tempo", code="pods_waiting"}', values: '1x9' }],
+    promql_expr_test: [firing('2m'), firing('6m', 'RingfenceProtectionDegraded')],
+  };
+  testRules(t, [group], RULE_FILE);
+});

@@ -39,7 +39,7 @@ t.test('apps that wait for their fence', { skip }, async (t) => {
     });
 });
 
-/** The members of the fenced rings, and no others, have the init container. It says nothing unless it gives up. */
+/** The members of the fenced rings, and no others, have the init container. */
 async function assertAwaited(t: Test, cluster: Cluster): Promise<void> {
   const query = 'jsonpath={range .items[*]}{.metadata.name} {.spec.initContainers[*].name}{"\\n"}{end}';
   const lines = (await cluster.run('kubectl', 'get', 'pods', '-n', NAMESPACE, '-o', query)).trim().split('\n');
@@ -48,5 +48,10 @@ async function assertAwaited(t: Test, cluster: Cluster): Promise<void> {
   const members = pods.map(([name]) => name).filter((name) => FENCED.some((ring) => isOfRing(ring, name)));
   t.strictSame([waiting, waiting.length], [members, FENCED.length * SIZE], 'the members have the init container');
   const logOf = (pod: string) => cluster.run('kubectl', 'logs', '-n', NAMESPACE, pod, '-c', 'ringfence-await');
-  t.equal((await Promise.all(waiting.map(logOf))).join(''), '', 'none of them gave up waiting');
+  const logs = await Promise.all(waiting.map(logOf));
+  t.strictSame(
+    logs.filter((log) => !/^Waiting up to .*\n$/.test(log)),
+    [],
+    'no wait has timed out',
+  );
 }

@@ -18,7 +18,8 @@ t.test('the directory of network namespaces', { skip }, async (t) => {
     for (const node of NODES) {
       await waitUntil('the first pods have gone', () => cluster.onNode(node, 'rmdir', '/run/netns').then(() => []));
     }
-    await gateways.install(cluster, version);
+    // A webhook pod could create the directory before the gateway starts.
+    await gateways.install(cluster, version, 'webhook.awaitGateway=false');
     matches(t, await log(), /admin API on/);
     lacks(t, await log(), ADVICE);
   });

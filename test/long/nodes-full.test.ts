@@ -41,7 +41,12 @@ t.test('full nodes', { skip }, async (t) => {
   await untilReady(cluster, 'default', 2 * NODES.length);
 
   await step('an install waits, and goes on when room is freed', async (t) => {
-    const values = [...gateways.imageValues(version.image), request(GATEWAY), ...gateways.QUICK_CLIMB];
+    const values = [
+      ...gateways.imageValues(version.image),
+      request(GATEWAY),
+      gateways.WITHOUT_WAIT,
+      ...gateways.QUICK_CLIMB,
+    ];
     t.strictSame(
       await podsLostBy(cluster, () => gateways.helm(cluster, 'install', version.chart, ...gateways.set(values))),
       [],

@@ -8,7 +8,7 @@ import t, { type Test } from 'tap';
 import { buildImage } from '../kubernetes/rig/image.ts';
 import { type Cluster, type Pod, sleep, startCluster, waitUntil } from '../kubernetes/rig/nodes/cluster.ts';
 import { runConsoleBlocks } from '../kubernetes/rig/nodes/console-blocks.ts';
-import { BUSY_NODE, helm, podsWithRules, untilReplaced } from '../kubernetes/rig/nodes/gateways.ts';
+import { BUSY_NODE, podsWithRules } from '../kubernetes/rig/nodes/gateways.ts';
 import { loadServingImage } from '../kubernetes/rig/nodes/member-images.ts';
 import { setSpec, statusOf, waitFor } from '../kubernetes/rig/nodes/ring-objects.ts';
 import {
@@ -93,11 +93,8 @@ t.test('Tempo and Loki from start to finish', { skip: requireNodes() }, async (t
       await waitFor(cluster, ALERTS, 'jsonpath={.status.stage}=enforce');
     },
     async 'keep the fences'() {
-      await run('awaitGateway=true');
+      await run('rollout restart');
       await waitFor(cluster, TEMPO, 'jsonpath={.status.startUnfenced}=0');
-      // A reader chooses one of the two outcomes. The next rollout removes the init containers again.
-      await helm(cluster, 'upgrade', 'deploy/chart', '--wait', '--reuse-values', '--set=webhook.awaitGateway=false');
-      await untilReplaced(cluster);
     },
     async 'hand over'(t) {
       for (const ring of FENCED) await waitFor(cluster, ring, 'jsonpath={.status.labelHandover.state}=available');

@@ -17,7 +17,6 @@ const SIZE = 4;
 const WATCH_MS = 10_000;
 const WHOLE_WITHIN_MS = 60_000;
 const DEFAULT_DENY = 'networkPolicy.defaultDeny=true';
-const GATEWAY_PODS = ['-n', 'ringfence', '-l', 'app.kubernetes.io/name=ringfence'];
 const [SERF] = FENCED as [Ring];
 
 interface Setup {
@@ -144,7 +143,7 @@ async function uninstallWithGatewayDown(t: Test, setup: Setup): Promise<void> {
   // The kernel fallback must have learned the members, and seen their DSCP marks.
   await sleep(WATCH_MS);
   await kubectl('patch', 'configmap', 'ringfence', '-p', '{"data": {"ringfence.yaml": "invalid: true"}}');
-  await kubectl('delete', 'pod', ...GATEWAY_PODS, '--field-selector=spec.nodeName=node2');
+  await kubectl('delete', 'pod', ...gateways.GATEWAY_PODS, '--field-selector=spec.nodeName=node2');
   await untilMatches('the new gateway fails', /Error|CrashLoop/, () => kubectl('get', 'pods'));
   await uninstallAndReinstall(t, setup);
 }
@@ -186,7 +185,7 @@ async function blockApiServer(cluster: Cluster, spared: readonly string[] = []):
   await cluster.run('sh', '-c', 'printf %s "$0" | nft -f -', `table ip outage\ndelete table ip outage\n${table}`);
 }
 
-const gatewayLogs = (cluster: Cluster) => cluster.run('kubectl', 'logs', ...GATEWAY_PODS, '--tail=-1');
+const gatewayLogs = (cluster: Cluster) => cluster.run('kubectl', 'logs', ...gateways.GATEWAY_PODS, '--tail=-1');
 
 const plugin = (cluster: Cluster, ...args: readonly string[]) =>
   cluster.run(process.execPath, resolve('dist/kubectl-ringfence.js'), ...args);

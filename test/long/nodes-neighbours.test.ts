@@ -22,7 +22,7 @@ t.test('neighbours that are not named as their pods', { skip }, async (t) => {
   const version = await gateways.loadVersion(t, cluster, process.env['COMMIT']);
   await startRings(cluster, SIZE, {}, RENAMED);
   await gateways.createNamespace(cluster);
-  await gateways.install(cluster, version, ...gateways.QUICK_CLIMB, 'gateway.stage=auto');
+  await gateways.install(cluster, version, gateways.WITHOUT_WAIT, ...gateways.QUICK_CLIMB, 'gateway.stage=auto');
   await gateways.reachStage(cluster, 'enforce');
   const rebooted = new Set([REBOOTED_NODE]);
   const leaked = new Set<string>();

@@ -177,7 +177,7 @@ async function nodesWithoutGatewayDuring(cluster: Cluster, action: Promise<unkno
 }
 
 async function gatewayPods(cluster: Cluster): Promise<readonly KubernetesObject[]> {
-  return (await podsOf(cluster)).filter(({ metadata }) => metadata.namespace === 'ringfence');
+  return (await podsOf(cluster)).filter(({ metadata }) => metadata.labels?.['app.kubernetes.io/name'] === 'ringfence');
 }
 
 async function memberRuns(cluster: Cluster): Promise<readonly string[]> {

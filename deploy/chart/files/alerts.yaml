@@ -297,12 +297,12 @@ groups:
           description: Run `ringfence status` to see the downtime, and how much traffic the kernel fallback forwarded or dropped. Check for restarts, and check the memory and CPU limits.
           runbook_url: docs/oncall/alerts.md#ringfencewasaway
       - alert: RingfencePodsWaiting
-        expr: ringfence_gateway_pods{state="waiting"} > 0
+        expr: ringfence_gateway_pods{state="waiting"} > 0 or ringfence_finding{code="pods_waiting"}
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: Gateway {{ or $labels.pod $labels.instance }}{{ with $labels.node }} on {{ . }}{{ end }} has pods that are waiting for a fence.
+          summary: "{{ with $labels.ring }}Ring {{ . }}{{ else }}Gateway {{ or $labels.pod $labels.instance }}{{ with $labels.node }} on {{ . }}{{ end }}{{ end }} has pods that are waiting for a fence."
           description: A pod normally gets its fence within a second. Run `ringfence status` in that gateway to see each pod and the cause.
           runbook_url: docs/oncall/alerts.md#ringfencepodswaiting
       - alert: RingfenceKeysOpenNothing
@@ -678,7 +678,7 @@ groups:
           severity: warning
         annotations:
           summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: A member exchanged gossip with another ring. If that ring has no fences, it may keep sending data to your instances."
-          description: Run `ringfence status` for the details. Find your instances in that ring with `ringfence check`, and forget them there. To prevent this, set `webhook.awaitGateway`.
+          description: Run `ringfence status` for the details. Find your instances in that ring with `ringfence check`, and forget them there. To prevent this, keep `webhook.awaitGateway` on.
           runbook_url: docs/oncall/findings.md#ringfencemetotherring
       - alert: RingfenceStateNearLimit
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"state_near_limit"})

@@ -307,7 +307,35 @@ spec:
                   description: The number of fenced pods that have never opened their gossip port.
                 startUnfenced:
                   type: integer
-                  description: The number of pods that would start before their fence after a reboot, because webhook.awaitGateway has not been applied to them.
+                  description: The number of pods that would start before their fence after a reboot, because they lack the init container ringfence-await.
+                startUnfencedPods:
+                  type: array
+                  description: The names of up to 20 of those pods.
+                  items:
+                    type: string
+                newPodsProblem:
+                  type: string
+                  description: Set if the ring's new pods would not wait for their fences. It gives the cause, the cost and the fix.
+                waitingPods:
+                  type: array
+                  description: Up to 20 pods whose apps have not started for 20 s, because of the init container ringfence-await.
+                  items:
+                    type: object
+                    required:
+                      - pod
+                      - node
+                      - gateway
+                    properties:
+                      pod:
+                        type: string
+                      node:
+                        type: string
+                      gateway:
+                        type: string
+                        description: "The state of the node's gateway: Running, Missing, Unschedulable, NotReady or Unresponsive."
+                      stuck:
+                        type: string
+                        description: Set if the init container cannot run. The value is the kubelet's reason, such as ImagePullBackOff.
                 foreign:
                   type: integer
                   description: The number of live members from other rings.

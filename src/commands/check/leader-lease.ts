@@ -4,7 +4,7 @@
  */
 import type { Clock } from '../../base/process/clock.ts';
 import { LEADER_LEASE_MS, PROBLEM_ANNOTATION, RENEW_MS } from '../../inputs/kubernetes/election.ts';
-import { fieldsOf, textOf, textsOf } from '../../inputs/kubernetes/pod.ts';
+import { fieldsOf, textOf, textsOf } from '../../inputs/kubernetes/fields.ts';
 import { utcText } from '../../report/findings/words.ts';
 
 /** A change of leader can leave the Lease unchanged for longer than its duration. Gateways allow the same time. */

@@ -15,7 +15,8 @@ import {
 } from '../../core/protocol/dskit-partitions.ts';
 import { INSTANCE_STATES, RING_CODEC } from '../../core/protocol/dskit-ring.ts';
 import { RING_ENTRIES_MAX } from '../../core/protocol/limits.ts';
-import { fieldsOf, listOf, readAddress, textOf } from '../../inputs/kubernetes/pod.ts';
+import { fieldsOf, listOf, textOf } from '../../inputs/kubernetes/fields.ts';
+import { readAddress } from '../../inputs/kubernetes/pod.ts';
 
 /** A member that another member lists as alive. */
 export interface ListedMember {

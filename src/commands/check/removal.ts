@@ -3,7 +3,8 @@
  * shell, not the chart. No I/O.
  */
 
-import { fieldsOf, listOf, readAnnotations, textOf } from '../../inputs/kubernetes/pod.ts';
+import { fieldsOf, listOf, textOf } from '../../inputs/kubernetes/fields.ts';
+import { readAnnotations } from '../../inputs/kubernetes/pod.ts';
 import type { Collection } from '../../inputs/kubernetes/watch.ts';
 import { APP_NAME_LABEL } from '../../modes/gateway/known-apps.ts';
 import { GATEWAY_PODS } from '../../modes/gateway/other-gateways.ts';

@@ -1,7 +1,7 @@
 /** Resolves the kubeconfig context. */
 
 import { settingsInPod } from '../../inputs/kubernetes/api.ts';
-import { fieldsOf, listOf, textOf } from '../../inputs/kubernetes/pod.ts';
+import { fieldsOf, listOf, textOf } from '../../inputs/kubernetes/fields.ts';
 import { overridesCluster, type Target } from '../check/target.ts';
 import { KubectlError, queryKubectl } from './kubectl.ts';
 import { pluginError } from './messages.ts';

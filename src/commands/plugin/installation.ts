@@ -1,7 +1,8 @@
 /** Finds the gateway pods of one installation. */
 
 import { groups } from '../../base/process/group-by.ts';
-import { fieldsOf, listOf, type Pod, readPod } from '../../inputs/kubernetes/pod.ts';
+import { fieldsOf, listOf } from '../../inputs/kubernetes/fields.ts';
+import { type Pod, readPod } from '../../inputs/kubernetes/pod.ts';
 import { RELEASE_LABEL } from '../../modes/gateway/known-apps.ts';
 import { GATEWAY_PODS } from '../../modes/gateway/other-gateways.ts';
 import { commandFor } from '../check/target.ts';

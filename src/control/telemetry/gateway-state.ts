@@ -165,6 +165,8 @@ export interface ClusterRing {
   readonly signals?: readonly ReportedSignal[] | undefined;
   /** The change to the next higher stage, with a sentence for each reason that blocks it. */
   readonly next?: ClusterStep | undefined;
+  /** Set if the ring's new pods would not wait for their fences. The sentences give the cause, the cost and the fix. */
+  readonly newPodsProblem?: string | undefined;
   /** A summary of rejected traffic. Undefined if nothing was rejected. */
   readonly knocks: WordedAnswer | undefined;
   readonly silentNodes: readonly string[];

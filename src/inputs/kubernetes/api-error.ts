@@ -1,7 +1,7 @@
 /** Errors for failed requests to a Kubernetes API server, each with a one-line message. */
 import type { Socket } from 'node:net';
 import type { TLSSocket } from 'node:tls';
-import { fieldsOf } from './pod.ts';
+import { fieldsOf } from './fields.ts';
 
 /** The longest Retry-After that is honoured, so that an overloaded server cannot delay updates for long. */
 const RETRY_AFTER_MAX_MS = 60_000;

@@ -4,8 +4,8 @@ import type { Agent, ClientRequest, IncomingMessage } from 'node:http';
 import type { Clock } from '../../base/process/clock.ts';
 import { VERSION } from '../../base/process/version.ts';
 import { ApiError, connectionError, statusError, withPolicyHint } from './api-error.ts';
+import { fieldsOf } from './fields.ts';
 import { createListReader } from './list-reader.ts';
-import { fieldsOf } from './pod.ts';
 
 /** The timeout for a complete response. The server's own timeout is one minute. */
 export const ANSWER_MAX_MS = 65_000;

@@ -9,7 +9,7 @@
 import { type Clock, timeoutSignal } from '../../base/process/clock.ts';
 import type { WritableApi } from './api.ts';
 import { ApiError } from './api-error.ts';
-import { fieldsOf, listOf, textOf, textsOf } from './pod.ts';
+import { fieldsOf, listOf, textOf, textsOf } from './fields.ts';
 import { createWatch, type Watch } from './watch.ts';
 
 export const LEADER_LEASE_MS = 15_000;

@@ -3,7 +3,8 @@
  * about rings that it does not fence. The watch puts as much load on the API server as kube-proxy does. Watching all
  * pods from every node would cost many times more.
  */
-import { type ContainerPort, fieldsOf, listOf, type Pod, readAddress, textOf, textsOf } from './pod.ts';
+import { fieldsOf, listOf, textOf, textsOf } from './fields.ts';
+import { type ContainerPort, type Pod, readAddress } from './pod.ts';
 import { type Collection, createWatch, type Watch, type WatchOptions } from './watch.ts';
 
 export type PodAddresses = Pick<Pod, 'namespace' | 'name' | 'addresses'> & Partial<Pick<Pod, 'node'>>;

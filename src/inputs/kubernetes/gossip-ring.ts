@@ -1,7 +1,7 @@
 /** Reads GossipRings from the API server. modes/leader interprets their spec and status. */
 import { createHash } from 'node:crypto';
 import type { KubernetesApi } from './api.ts';
-import { fieldsOf, textOf } from './pod.ts';
+import { fieldsOf, textOf } from './fields.ts';
 import { type Collection, createWatch, listAll, type Watch, type WatchOptions } from './watch.ts';
 
 export const RING_KIND = { apiVersion: 'ringfence.dev/v1alpha1', kind: 'GossipRing' } as const;
@@ -53,8 +53,12 @@ export function createRingWatch(namespaces: readonly string[], options: WatchOpt
 }
 
 /** Lists the objects once. Rejects with an ApiError. */
-export function listRingObjects(api: KubernetesApi, namespaces: readonly string[]): Promise<readonly RingObject[]> {
-  return listAll(api, ringCollections(namespaces));
+export function listRingObjects(
+  api: KubernetesApi,
+  namespaces: readonly string[],
+  signal?: AbortSignal,
+): Promise<readonly RingObject[]> {
+  return listAll(api, ringCollections(namespaces), signal);
 }
 
 function ringCollections(namespaces: readonly string[]): readonly Collection<RingObject>[] {

@@ -1,7 +1,8 @@
 /** Watches the Kubernetes namespaces. Their labels and annotations configure the gateway and the webhook. */
 import type { KubernetesApi } from './api.ts';
+import { fieldsOf, textsOf } from './fields.ts';
 import { type MeshSettings, readMeshSettings } from './mesh.ts';
-import { fieldsOf, readAnnotations, textsOf } from './pod.ts';
+import { readAnnotations } from './pod.ts';
 import { type Collection, createWatch, listAll, type Watch, type WatchOptions } from './watch.ts';
 
 export interface Namespace {

@@ -20,6 +20,14 @@ export function createPodWatch({ selector, namespaces, ...options }: PodWatchOpt
   return { ...watch, pods: objects };
 }
 
+/** Watches all pods of one node, whatever their Kubernetes labels. The API server has an index for this query. */
+export function createNodePodWatch(node: string, namespaces: readonly string[], options: WatchOptions): PodWatch {
+  const query = { fieldSelector: `spec.nodeName=${node}` };
+  const collections = podPaths(namespaces).map((path) => ({ path, query, read: readKeptPod }));
+  const { objects, ...watch } = createWatch(collections, options);
+  return { ...watch, pods: objects };
+}
+
 /** Lists the selected pods once. Rejects with an ApiError. */
 export function listPods(
   api: KubernetesApi,

@@ -1,9 +1,11 @@
 /** The fields of a pod that a gateway needs. The rest is dropped, because thousands of pods are kept in memory. */
 import { isHostLocal } from '../../core/gossip/wrong-addresses.ts';
 import { formatAddress, parseAddress } from '../../core/protocol/address.ts';
+import { type FenceWaitFields, readFenceWaitFields } from './fence-wait.ts';
+import { fieldsOf, listOf, textOf, textsOf } from './fields.ts';
 import { type MeshSettings, readMeshSettings } from './mesh.ts';
 
-export interface Pod {
+export interface Pod extends FenceWaitFields {
   readonly uid: string;
   readonly namespace: string;
   readonly name: string;
@@ -44,8 +46,6 @@ export interface Pod {
   /** The gossip port that the command line of Loki, Tempo or Mimir sets. Most charts set it in a file instead. */
   readonly bindPort?: number;
   readonly mesh?: MeshSettings;
-  /** Set if the pod has the init container that waits for its fence (AWAIT_CONTAINER). */
-  readonly awaitsFence?: true;
   /** Set if a container may enter the network namespaces of other pods, as a gateway must. */
   readonly isPrivileged?: true;
 }
@@ -70,9 +70,6 @@ export interface ContainerPort {
 
 /** The prefix of the annotations that configure the gateway for a pod or a namespace. */
 export const ANNOTATION_PREFIX = 'ringfence.dev/';
-
-/** The init container that delays the app's start until its pod has a fence. */
-export const AWAIT_CONTAINER = 'ringfence-await';
 
 /** Parses an object from `/api/v1/pods`. Returns undefined if it is not a pod. */
 export function readPod(object: unknown): Pod | undefined {
@@ -111,7 +108,7 @@ export function readPod(object: unknown): Pod | undefined {
     ...(httpPorts.length > 0 && { httpPorts }),
     ...(bindPort !== undefined && { bindPort }),
     ...(mesh && { mesh }),
-    ...(listOf(initContainers).some((one) => fieldsOf(one)['name'] === AWAIT_CONTAINER) && { awaitsFence: true }),
+    ...readFenceWaitFields(spec, status),
     ...(running.some(isPrivileged) && { isPrivileged: true }),
   };
 }
@@ -212,23 +209,4 @@ function readBindPort(container: unknown): readonly number[] {
 export function readAddress(ip: unknown): readonly string[] {
   const bytes = typeof ip === 'string' ? parseAddress(ip) : undefined;
   return bytes === undefined ? [] : [formatAddress(bytes)];
-}
-
-/** Returns the fields of an object, or no fields for any other value. */
-export function fieldsOf(value: unknown): Readonly<Record<string, unknown>> {
-  return typeof value === 'object' && value !== null ? (value as Record<string, unknown>) : {};
-}
-
-export function listOf(value: unknown): readonly unknown[] {
-  return Array.isArray(value) ? value : [];
-}
-
-export function textOf(value: unknown): string {
-  return typeof value === 'string' ? value : '';
-}
-
-export function textsOf(value: unknown): Readonly<Record<string, string>> {
-  return Object.fromEntries(
-    Object.entries(fieldsOf(value)).filter((entry): entry is [string, string] => typeof entry[1] === 'string'),
-  );
 }

@@ -1,6 +1,6 @@
 /** Watches Services that have a ClusterIP and a selector, because an app may join its ring through such a Service. */
 import { formatAddress, parseAddress } from '../../core/protocol/address.ts';
-import { fieldsOf, listOf, textOf, textsOf } from './pod.ts';
+import { fieldsOf, listOf, textOf, textsOf } from './fields.ts';
 import { createWatch, type Watch, type WatchOptions } from './watch.ts';
 
 export interface Service {

@@ -4,7 +4,7 @@ import { Backoff } from '../../base/process/backoff.ts';
 import { type Clock, wallTime } from '../../base/process/clock.ts';
 import { type KubernetesApi, type Query, WATCH_SECONDS } from './api.ts';
 import { ApiError } from './api-error.ts';
-import { fieldsOf } from './pod.ts';
+import { fieldsOf } from './fields.ts';
 
 /** The page size of a list. */
 const PAGE_OBJECTS = 200;

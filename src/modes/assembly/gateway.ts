@@ -15,6 +15,7 @@ import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
 import type { Config, FenceConfig } from '../../inputs/config/resolve.ts';
 import { createPodLists, type PodLists } from '../../inputs/discovery/pod-lists.ts';
 import { PodRecords } from '../../inputs/discovery/pod-records.ts';
+import { createNodePodWatch } from '../../inputs/kubernetes/pod-watch.ts';
 import { GatewayToken } from '../../report/admin/gateway-token.ts';
 import { logFindings } from '../../report/findings/log.ts';
 import { AppNamings } from '../gateway/app-namings.ts';
@@ -24,7 +25,9 @@ import { type GuardEnv, guardPod, removeGatewayRules } from '../gateway/guard.ts
 import { createNodeAddresses } from '../gateway/node/node-addresses.ts';
 import type { GatewayInstallation } from '../gateway/other-gateways.ts';
 import { isPlacedHere } from '../gateway/placement.ts';
+import { startReleaseApi } from '../gateway/pod-api.ts';
 import { createPodIndex, type PodIndex } from '../gateway/pod-index.ts';
+import { PodReleaser } from '../gateway/pod-releaser.ts';
 import { queryPredecessors } from '../gateway/predecessors.ts';
 import { createReadinessProbe } from '../gateway/readiness.ts';
 import { createUnselectedPodLookup } from '../gateway/unselected-pods.ts';
@@ -211,6 +214,26 @@ export class GatewayAssembly {
       guard: async (file, fences, startContext) =>
         guardPod(node.openPod(file), fences, { ...guardEnv, ...startContext }),
     });
+    // Only the Helm chart installs the webhook that makes pods wait.
+    const releaser =
+      installation &&
+      new PodReleaser({
+        node: nodeName,
+        clock,
+        log,
+        cluster,
+        gateway,
+        namespaces,
+        addresses,
+        nodePods: createNodePodWatch(nodeName, settings.namespaces, {
+          api,
+          clock,
+          onChange() {},
+          onProblem: createProblemLogger(log, "watching this node's pods"),
+        }),
+        settings: () => this.#settings,
+        serve: async (file) => startReleaseApi(node.openPod(file), guardEnv),
+      });
     const readiness = createReadyChecks(rings.fences, log, READY_INTERVAL_MS);
     const view = createGatewayView({
       node: nodeName,
@@ -260,7 +283,7 @@ export class GatewayAssembly {
       { ...state, metrics, isScraped, gatewayNotReady, retire, report: coordination?.handleReportRequest },
       { ...config.admin, writeToken: token },
     );
-    for (const part of [token, reload, namespaces, cluster, coordination, gateway]) part?.start();
+    for (const part of [token, reload, namespaces, cluster, coordination, gateway, releaser]) part?.start();
     readiness.start(clock);
     const stopLog = logFindings(state, log, clock);
     log.info({ admin: formatEndpoint(admin.address) }, `admin API on http://${formatEndpoint(admin.address)}`);
@@ -270,6 +293,7 @@ export class GatewayAssembly {
         stopLog();
         readiness.stop('stopping');
         const leaseReleased = coordination?.stop();
+        await releaser?.stop();
         await cluster.stop();
         if (view.pods().some(({ state }) => state === 'fenced')) log.info({}, RULES_REMAIN_NOTICE);
         await gateway.stop();

@@ -33,6 +33,8 @@ export type ListenerCheck = (file: string, port: number) => boolean | undefined;
 export interface PortChecks {
   readonly listens: ListenerCheck;
   readonly readSockets: SocketReader;
+  /** Whether the gateway's pods reflect the current state of the API server. */
+  isClusterCurrent(): boolean;
 }
 
 type PlannedPod = PodFacts & { readonly plan: PodPlan };
@@ -57,6 +59,8 @@ export class AppPorts {
    * been ready for START_WITHIN_MS.
    */
   #isStarting = false;
+  /** Whether the pod's readiness may predate a reboot, because the API server has not responded yet. */
+  #isReadinessStale = true;
   #nextCheckMs = 0;
   #nextSearchMs = 0;
 
@@ -72,7 +76,8 @@ export class AppPorts {
    */
   check(planned: PlannedPod, fences: readonly FenceState[], nowMs: number): boolean {
     const wasStarting = this.#isStarting;
-    if (planned.pod.ready !== true) this.#notReadyAtMs = nowMs;
+    if (this.#checks.isClusterCurrent()) this.#isReadinessStale = false;
+    if (planned.pod.ready !== true || this.#isReadinessStale) this.#notReadyAtMs = nowMs;
     this.#isStarting = planned.origin?.siblingOf !== undefined && nowMs - this.#notReadyAtMs < START_WITHIN_MS;
     const havePortsChanged = this.#checkPorts(planned, fences, nowMs);
     const hasFoundPort = this.#searchGossipPort(planned, fences, nowMs);
@@ -153,7 +158,7 @@ export class AppPorts {
 
   /**
    * Returns the plan without the fences that the pod does not need:
-   * - A sibling normally gets a fence only once it listens on the gossip port.
+   * - A sibling that does not listen on the gossip port has a fence at most while it is starting.
    * - A pod of an app that Ringfence recognises gets its fence immediately. It loses the fence if it becomes ready
    *   without listening. For example, Alertmanager does not listen if it has only one replica. If it gossips on
    *   another port, it keeps the fence, so that its ring can report that.
@@ -180,9 +185,10 @@ export class AppPorts {
   #needsFence(pod: Pod, origin: PodFacts['origin'], port: number, mayOpen: boolean): boolean {
     if (this.#http2.has(port)) return false;
     const isOpen = this.#isOpen.get(port);
-    // A sibling normally gets a fence only once it listens on the port. But if it matches KNOWN_APPS, the webhook
-    // delays its app until the fence exists. Such a sibling therefore needs a fence while it is starting.
-    if (origin?.siblingOf !== undefined) return isOpen === true || (this.#isStarting && knownAppOf(pod) !== undefined);
+    // A sibling normally gets a fence only once it listens on the port. But if its app waits for the fence, or is known
+    // to gossip, the sibling needs a fence while it is starting.
+    if (origin?.siblingOf !== undefined)
+      return isOpen === true || (this.#isStarting && (pod.awaitsFence === true || knownAppOf(pod) !== undefined));
     return origin?.app === undefined || origin.app.hasIdlePods === true || isOpen !== false || mayOpen;
   }
 }

@@ -12,8 +12,9 @@ import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
 import { readRingSpec } from '../../inputs/config/ring-spec.ts';
 import type { PodLists } from '../../inputs/discovery/pod-lists.ts';
 import type { PodAddresses } from '../../inputs/kubernetes/endpoint-watch.ts';
+import { fieldsOf } from '../../inputs/kubernetes/fields.ts';
 import { objectNameOf } from '../../inputs/kubernetes/gossip-ring.ts';
-import { fieldsOf, type Pod } from '../../inputs/kubernetes/pod.ts';
+import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { appOfMember } from './app-namings.ts';
 import { isFencedFromStart } from './configured-stage.ts';
 import { MovedPods } from './moved-pods.ts';
@@ -29,6 +30,7 @@ import {
   RECONCILE_INTERVAL_MS,
   type SharedNodeState,
 } from './pod-reconciler.ts';
+import type { FenceProgress } from './release-decision.ts';
 import { readRingLabels, withoutLabels } from './ring-labels.ts';
 import { RingLimits } from './ring-limits.ts';
 import { listPorts } from './ring-ports.ts';
@@ -45,8 +47,6 @@ export interface GatewayOptions extends PodReconcilerOptions {
   readonly node: string;
   /** Every pod in the cluster that may be a member. Undefined until the list is complete. */
   cluster(): ClusterSnapshot | undefined;
-  /** Whether `cluster` reflects the current state of the API server. */
-  isClusterCurrent(): boolean;
   readonly previousPods?: PreviousPods;
   /** Receives the pods of all rings, from all nodes. */
   readonly podLists: Pick<PodLists, 'take'>;
@@ -55,6 +55,8 @@ export interface GatewayOptions extends PodReconcilerOptions {
 
 export interface Gateway {
   pods(): readonly LocalPod[];
+  /** The progress with each local pod, including the siblings that `pods` omits. */
+  progress(): readonly FenceProgress[];
   /**
    * Returns the gossip ports that are left without a fence. A pod on this node listens on each of them, but has a fence
    * only on another port.
@@ -242,6 +244,7 @@ export function createGateway(options: GatewayOptions): Gateway {
 
   return {
     pods: () => all().flatMap((reconciler) => reconciler.status() ?? []),
+    progress: () => all().flatMap((reconciler) => reconciler.progress() ?? []),
     unfencedPorts: () => openPorts.unfenced(),
     members: () => selected,
     isRetired: () => shared.isRetired,

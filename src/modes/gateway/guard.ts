@@ -5,12 +5,10 @@
 
 import { Backoff } from '../../base/process/backoff.ts';
 import { oneLine } from '../../base/process/exit.ts';
-import { VERSION } from '../../base/process/version.ts';
 import { knowsMembers } from '../../control/adoption/readiness/situation.ts';
 import { Fence } from '../../control/fence/fence.ts';
 import type { FenceEnv } from '../../control/fence/parts.ts';
 import { interceptedPorts } from '../../control/fence/unfenced-ports.ts';
-import type { Rings } from '../../control/ring/rings.ts';
 import type { Log } from '../../control/telemetry/log/log.ts';
 import type { FenceConfig, TransparentMode } from '../../inputs/config/resolve.ts';
 import { StartError } from '../../proxy/contract.ts';
@@ -18,11 +16,10 @@ import { PROBE_EVERY_MS } from '../../proxy/transparent/kernel/port-watch-rules.
 import type { RingPortsByFence } from '../../proxy/transparent/kernel/ring-ports.ts';
 import type { FencePorts, InterceptOptions } from '../../proxy/transparent/kernel/rules.ts';
 import type { Family } from '../../proxy/transparent/syscalls.ts';
-import type { WriteToken } from '../../report/admin/auth.ts';
 import type { AdminServer } from '../../report/admin/server.ts';
-import type { ProcessState } from '../../report/admin/state.ts';
 import { startFence } from '../run/process.ts';
 import type { PodKernel, PortInterceptionWatch } from './node/pod-kernel.ts';
+import { type PodApiEnv, startPeerApi } from './pod-api.ts';
 import { RingPortTracker } from './ring-port-tracker.ts';
 import type { ListedPorts } from './ring-ports.ts';
 import { hasRingReached, isObserving, type RulesWatch, testFenceRules, watchRules } from './rules-watch.ts';
@@ -44,18 +41,12 @@ const REINSTALL_INTERVAL_MAX_MS = 3_600_000;
 /** The delay before a failed change of the ring ports is retried. */
 const RING_PORTS_RETRY_MS = 5_000;
 
-export interface GuardEnv extends Omit<FenceEnv, 'network'> {
-  readonly rings: Rings<Fence>;
-  /** The token that authorises stage changes by `--fleet`. If it is empty, such changes are rejected. */
-  readonly writeToken: WriteToken;
-  /** Handles requests that other gateways send to the pod's address. */
-  readonly report?: ProcessState['report'];
+export interface GuardEnv extends Omit<FenceEnv, 'network'>, PodApiEnv {
   /**
    * Called as soon as a fence is running, so that the caller can update the fence's stage at once. The stored stage may
    * be out of date, and the previous gateway's nftables rules may already be redirecting gossip to the fence.
    */
   onStarted?(fence: Fence): void;
-  readonly log: Log;
   /**
    * Set if the gateway removed the pod's nftables rules because they blocked gossip. At `observe`, `guardPod` then
    * tests the rules before it installs them again.
@@ -326,33 +317,6 @@ export async function removeGatewayRules(kernel: PodKernel): Promise<boolean> {
     kernel.close();
   }
 }
-
-/**
- * Serves the admin API at the pod's address, as a sidecar would, so that other fences can query it. Returns undefined
- * if the port cannot be opened. In that case, other fences have to rely on gossip alone.
- */
-async function startPeerApi(
-  kernel: PodKernel,
-  fences: readonly Fence[],
-  { adminPort: port, writeToken, log, rings, report }: GuardEnv,
-): Promise<AdminServer | undefined> {
-  if (port === 0) return undefined;
-  const nothing = () => [];
-  const view = { version: VERSION, rings, fences, notReady: nothing, fileProblems: nothing, metrics: noMetrics };
-  try {
-    return await kernel.startAdmin(
-      { ...view, report },
-      { address: { address: '::', port }, writeToken, isForPeers: true },
-    );
-  } catch (error) {
-    const fence = fences[0]?.config.name;
-    log.warn({ fence }, `other fences cannot query this fence on port ${port}: ${oneLine((error as Error).message)}`);
-    return undefined;
-  }
-}
-
-/** A stub, because the admin API for peers (`AdminOptions.isForPeers`) does not serve metrics. */
-const noMetrics = async () => ({ contentType: 'text/plain', body: '' });
 
 function portsOf({ mode, streams }: FenceConfig): FencePorts {
   const { port, peerPorts, proxyPort, whenDown } = mode as TransparentMode;

@@ -12,6 +12,8 @@ import { expandTemplate, gossipPorts } from './membership.ts';
 export const APP_NAME_LABEL = 'app.kubernetes.io/name';
 export const RELEASE_LABEL = 'app.kubernetes.io/instance';
 export const COMPONENT_LABEL = 'app.kubernetes.io/component';
+/** Gateways do not watch Loki's canary, which has a pod on every node and never gossips. */
+export const UNWATCHED_COMPONENT = 'canary';
 
 /** The Kubernetes label that the charts of Tempo, Loki, Mimir and Cortex put on most of their members. */
 export const MEMBER_LABEL = { key: 'app.kubernetes.io/part-of', value: 'memberlist' } as const;
@@ -145,12 +147,12 @@ export const KNOWN_APPS: readonly KnownApp[] = [
  */
 export const TABLE_REVISION = Math.max(...KNOWN_APPS.map(({ since = 1 }) => since));
 
-/**
- * Returns the app names in `rows`, plus Cortex, Loki and Mimir, whose charts set MEMBER_LABEL. The names are values of
- * APP_NAME_LABEL.
- */
+/** The values of APP_NAME_LABEL in the charts that set MEMBER_LABEL. Some of their members lack that label. */
+export const NAMES_WITH_SIBLINGS: readonly string[] = ['cortex', 'loki', 'mimir', 'tempo'];
+
+/** Returns the app names in `rows`, plus NAMES_WITH_SIBLINGS. The names are values of APP_NAME_LABEL. */
 export function appNamesOf(rows: readonly KnownApp[]): readonly string[] {
-  return [...new Set(['cortex', 'loki', 'mimir', ...rows.flatMap(({ name }) => name ?? [])])].sort();
+  return [...new Set([...NAMES_WITH_SIBLINGS, ...rows.flatMap(({ name }) => name ?? [])])].sort();
 }
 
 export const KNOWN_NAMES = appNamesOf(KNOWN_APPS);

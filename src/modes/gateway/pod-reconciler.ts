@@ -29,6 +29,7 @@ import type { NetworkNamespaces } from './node/network-namespaces.ts';
 import type { NodeAddresses } from './node/node-addresses.ts';
 import { hasStaleAddress, netnsPathOf, type Placement } from './placement.ts';
 import type { PodFacts, PodPlan } from './plan.ts';
+import type { FenceProgress } from './release-decision.ts';
 import type { ListedPorts } from './ring-ports.ts';
 import { familyOf, gossipFamilies } from './rules-watch.ts';
 
@@ -36,6 +37,8 @@ import { familyOf, gossipFamilies } from './rules-watch.ts';
 export const RECONCILE_INTERVAL_MS = 1_000;
 /** The maximum backoff between two attempts to fence a pod. */
 const RETRY_MAX_MS = 30_000;
+/** After this many failed attempts, which take about 6 s, a waiting pod is released without a fence. */
+const FAILING_AFTER_ATTEMPTS = 3;
 /**
  * How long after fencing a pod the gateway checks again that it picked the right network namespace. The check relies on
  * the CNI plugin's results. The plugin writes its result shortly after the namespace gets its address, so the first
@@ -198,6 +201,8 @@ export class PodReconciler {
   #families: readonly Family[] = [];
   readonly #backoff = new Backoff(2 * RECONCILE_INTERVAL_MS, RETRY_MAX_MS);
   #notBeforeMs = 0;
+  /** The number of consecutive failed attempts in the pod's current network namespace. */
+  #failures = 0;
 
   /** `onGone` is called once the pod's plan has been cleared and its fences are closed. */
   constructor(options: PodReconcilerOptions, node: SharedNodeState, onGone: () => void) {
@@ -223,7 +228,11 @@ export class PodReconciler {
     const { clock, namespaces, appNamings } = this.#options;
     const file = netnsPathOf(one.pod, this.#guard, namespaces);
     // A failure in the previous namespace is irrelevant to the new one, so retry immediately.
-    if (file !== this.#desired?.file) this.#notBeforeMs = 0;
+    if (file !== this.#desired?.file) {
+      this.#notBeforeMs = 0;
+      this.#failures = 0;
+      this.#backoff.reset();
+    }
     if (this.#ports === undefined || this.#ports.file !== file)
       this.#ports = new AppPorts(file, this.#options, clock.now());
     this.#ports.check(one, this.fences, clock.now());
@@ -283,6 +292,17 @@ export class PodReconciler {
       ...(hasNoListener && { hasNoListener }),
       ...(kernelProblem !== undefined && { kernelProblem }),
     };
+  }
+
+  progress(): FenceProgress | undefined {
+    if (this.#desired === undefined) return undefined;
+    const { pod, plan, file } = this.#desired;
+    const interceptedPorts = this.#guard?.interceptedPorts;
+    if (interceptedPorts !== undefined) return { pod, file, state: 'none', why: whyIntercepted(pod, interceptedPorts) };
+    if (this.#guard !== undefined) return { pod, file, state: 'fenced', why: '' };
+    if (plan.skipped !== undefined) return { pod, file, state: 'none', why: plan.skipped.why };
+    const state = this.#failures < FAILING_AFTER_ATTEMPTS ? 'opening' : 'failing';
+    return { pod, file, state, why: this.#problem ?? '' };
   }
 
   /** Closes the fences. The rules stay for the next gateway, unless that gateway would not know the pod. */
@@ -453,6 +473,7 @@ export class PodReconciler {
       this.#wasPortIntercepted = guard.interceptedPorts !== undefined;
       this.#needsRuleTest = this.#wasPortIntercepted;
       this.#backoff.reset();
+      this.#failures = 0;
       if (guard.interceptedPorts)
         log.warn({ pod: name }, `cannot fence ${name}: ${whyIntercepted(pod, guard.interceptedPorts)}`);
       else log.info({ pod: name }, `guards ${name}, ${Math.round(clock.now() - startMs)} ms after it was found`);
@@ -495,6 +516,7 @@ export class PodReconciler {
     const { clock, log } = this.#options;
     const name = `${pod.namespace}/${pod.name}`;
     this.#notBeforeMs = clock.now() + this.#backoff.next();
+    this.#failures++;
     const message = oneLine(error instanceof Error ? error.message : String(error));
     this.#kernelProblem = error instanceof StartError && error.code === 'kernel_lacks' ? message : undefined;
     const why = this.#kernelProblem === undefined ? message : `has no fence, because ${message}`;

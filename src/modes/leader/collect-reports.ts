@@ -9,7 +9,7 @@ import { type Clock, timeoutSignal } from '../../base/process/clock.ts';
 import { inLanes } from '../../base/process/lanes.ts';
 import type { GatewayAddress } from '../../control/fence/leader.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
-import { fieldsOf } from '../../inputs/kubernetes/pod.ts';
+import { fieldsOf } from '../../inputs/kubernetes/fields.ts';
 import { isWrongToken, signBody, validTokens, type WriteToken } from '../../report/admin/auth.ts';
 import { QUESTION_MAX_BYTES, REPORT_PATH } from '../../report/admin/http.ts';
 import { readBody } from '../../report/admin/server.ts';

@@ -300,7 +300,7 @@ export class Coordination implements GossipRingView {
       },
       onProblem() {},
     });
-    const webhook = new WebhookProbe({ api, clock, installation });
+    const webhook = new WebhookProbe({ api, clock, log, installation });
     const leader = new Leader({
       api,
       clock,
@@ -318,12 +318,8 @@ export class Coordination implements GossipRingView {
         ...unappliedValues(this.#options.lastReload()),
         ...webhook.findings(),
       ],
-      gateways: () =>
-        gateways
-          .pods()
-          .flatMap(({ node, addresses: [address], finished }) =>
-            node === undefined || address === undefined || finished ? [] : { node, address },
-          ),
+      gateways: gateways.pods,
+      webhook: () => webhook.status(),
     });
     gateways.start();
     webhook.start();
@@ -390,6 +386,7 @@ export function clusterRingOf(status: RingStatus | undefined, object?: ClusterRi
     findings: status.allFindings,
     signals: status.signals,
     next: status.next,
+    newPodsProblem: status.newPodsProblem,
     labelHandover: status.labelHandover,
     knocks: status.knocks,
     silentNodes,

@@ -6,8 +6,8 @@ import { escapeText } from '../../core/protocol/codec/text.ts';
 import { isPattern } from '../../inputs/config/gateway.ts';
 import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
 import { type RingSpec, readRingSpec } from '../../inputs/config/ring-spec.ts';
+import { listOf, textOf } from '../../inputs/kubernetes/fields.ts';
 import { handoversOf, objectNameOf, type RingObject, rulingFirst } from '../../inputs/kubernetes/gossip-ring.ts';
-import { listOf, textOf } from '../../inputs/kubernetes/pod.ts';
 import { BY_SELECTOR, isBySelector, membersByApp, namingOf } from '../gateway/app-namings.ts';
 import type { PlannedMember } from '../gateway/gateway.ts';
 import { planPod } from '../gateway/plan.ts';
@@ -159,13 +159,16 @@ export function siblingNodesOf({ siblings, nodes }: ListedRing): readonly string
 }
 
 /**
- * Counts the ring's pods. A pod in `siblings` is only a possible member, so it counts only once its gateway reports a
- * fence for it.
+ * Returns the ring's members. A pod in `siblings` is only a possible member, so it counts only while its gateway
+ * reports a fence for it.
  */
-export function countMembers({ pods, siblings }: ListedRing, fences: readonly { readonly name: string }[]): number {
+export function membersOfRing(
+  { pods, siblings }: ListedRing,
+  fences: readonly { readonly name: string }[],
+): readonly PlannedMember[] {
   // A fence is named after its pod, with a `:port` suffix if the pod has several fences.
   const fenced = new Set(fences.map(({ name }) => name.split(':')[0]));
-  return pods.length + siblings.filter(({ pod }) => fenced.has(qualifiedName(pod))).length;
+  return [...pods, ...siblings.filter(({ pod }) => fenced.has(qualifiedName(pod)))];
 }
 
 /** Returns the stage that the chart's values or the annotations configure for each pod that should have a fence. */

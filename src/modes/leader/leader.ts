@@ -20,9 +20,10 @@ import {
   readRingObject,
   ringsPath,
 } from '../../inputs/kubernetes/gossip-ring.ts';
+import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import type { Finding } from '../../report/findings/finding.ts';
 import type { PlannedMember } from '../gateway/gateway.ts';
-import { hasOptedOut, hasSidecar } from '../gateway/plan.ts';
+import { hasOptedOut } from '../gateway/plan.ts';
 import { qualifiedName } from '../gateway/survey.ts';
 import { collectReports, type DigestedRoster, type NodeResult, type QueryGateway } from './collect-reports.ts';
 import { eventsOf } from './events.ts';
@@ -31,11 +32,11 @@ import {
   acceptSpec,
   appNameOf,
   configuredStagesOf,
-  countMembers,
   isRingNamespace,
   type ListedRing,
   labelFactsOf,
   listRings,
+  membersOfRing,
   namingsOf,
   selectedAddresses,
   siblingNodesOf,
@@ -48,6 +49,9 @@ import { labelUsers } from './ring-label.ts';
 import { differsBeyondMessages, ringStatusOf, unusedStatusOf } from './ring-status.ts';
 import { rostersOf } from './rosters.ts';
 import { digestOf, type RingStatus, readStatus } from './status.ts';
+import { predictUnfencedStarts } from './unfenced-starts.ts';
+import { findWaitingPods, type WaitStarts } from './waiting-pods.ts';
+import type { WebhookStatus } from './webhook-probe.ts';
 
 /**
  * The pause between two rounds: normally (`rest`), while a stage change is imminent or in progress (`step`), and after
@@ -96,7 +100,10 @@ export interface LeaderOptions {
   /** All selected pods. Undefined while the list may be out of date. */
   pods(): readonly PlannedMember[] | undefined;
   objects(): readonly RingObject[];
-  gateways(): readonly GatewayAddress[];
+  /** The gateway pods of this installation. */
+  gateways(): readonly Pod[];
+  /** Undefined while the webhook's state is unknown. */
+  webhook(): WebhookStatus | undefined;
   /** Returns findings about the gateways themselves. The `subject` of each finding is the affected node. */
   gatewayProblems(): readonly Finding[];
 }
@@ -106,11 +113,14 @@ interface ClusterFacts {
   readonly selected: ReadonlySet<string>;
   readonly usersOf: ReturnType<typeof labelUsers>;
   readonly gatewayProblems: readonly Finding[];
+  readonly gateways: readonly Pod[];
+  readonly responsiveNodes: ReadonlySet<string>;
 }
 
 /** The state that the leader keeps for each GossipRing between rounds. */
 interface ReconcileState {
   settling?: Settling | undefined;
+  waitStarts?: WaitStarts;
   /** When the GossipRing was last reconciled. Within a namespace, the one that has waited longest goes first. */
   reconciledMs?: number;
   writtenMs?: number;
@@ -191,7 +201,7 @@ export class Leader {
 
   async #runRound(): Promise<void> {
     const { queryGateway, clock, pods, objects } = this.#options;
-    const gateways = this.#options.gateways();
+    const gateways = this.#options.gateways().flatMap(addressOf);
     const placed = listRings(pods() ?? [], objects()).flatMap((listed) =>
       [...listed.nodes, ...siblingNodesOf(listed)].map((node) => ({ ring: listed.ring, node })),
     );
@@ -219,6 +229,8 @@ export class Leader {
       selected: selectedAddresses(members),
       usersOf: labelUsers(all),
       gatewayProblems: this.#options.gatewayProblems(),
+      gateways: this.#options.gateways(),
+      responsiveNodes: new Set([...this.#nodeResults].flatMap(([node, { isFresh }]) => (isFresh ? node : []))),
     };
     const used = new Map(rings.map((listed) => [objectNameOf(listed.ring), listed]));
     const jobs = new Map<string, Reconcile>();
@@ -281,7 +293,7 @@ export class Leader {
 
   async #reconcileRing(
     listed: ListedRing,
-    { selected, usersOf, gatewayProblems }: ClusterFacts,
+    { selected, usersOf, gatewayProblems, gateways, responsiveNodes }: ClusterFacts,
     state: ReconcileState,
   ): Promise<void> {
     const { api } = this.#options;
@@ -303,8 +315,22 @@ export class Leader {
     const isHere = ({ subject = '' }: Finding) => Number(listed.nodes.includes(subject));
     const podInDoubt = listed.pods.find(({ origin }) => origin?.doubt !== undefined);
     const othersWith = (label: string): readonly string[] => usersOf(listed.ring, label);
+    const members = membersOfRing(
+      listed,
+      reports.flatMap(({ fences }) => fences),
+    );
+    const context = this.#statusContextOf(object);
+    const waiting = findWaitingPods({
+      nowMs: context.nowMs,
+      pods: [...listed.pods, ...listed.siblings].map(({ pod }) => pod),
+      gateways,
+      responsiveNodes,
+      starts: state.waitStarts,
+      reported: context.before?.waitingPods,
+    });
+    state.waitStarts = waiting.starts;
     const { status, messageDigest, settling, isRelabelling } = ringStatusOf({
-      ...this.#statusContextOf(object),
+      ...context,
       ...acceptSpec(object, listed, settings),
       ring: escapeText(listed.ring, Buffer.byteLength(listed.ring)),
       labelFacts: {
@@ -314,10 +340,9 @@ export class Leader {
       },
       selectedAddresses: selected,
       app: appNameOf(listed),
-      pods: countMembers(
-        listed,
-        reports.flatMap(({ fences }) => fences),
-      ),
+      pods: members.length,
+      waitingPods: waiting.pods,
+      unfencedStarts: predictUnfencedStarts(members, this.#options.webhook()),
       podDigests: podDigestsOf(listed.pods),
       nodes,
       podStages: configuredStagesOf(listed),
@@ -338,7 +363,6 @@ export class Leader {
       ...(namings && { release: this.#options.release, namings }),
       namespaces: [...listed.namespaces],
       handovers: listed.handovers || undefined,
-      startUnfenced: (status.members ?? 0) - listed.pods.filter(({ pod }) => pod.awaitsFence || hasSidecar(pod)).length,
     };
     const labelHandover = labelHandoverOf(listed, nodes, status, othersWith);
     const digest = digestOf([messageDigest, labelHandover]);
@@ -468,6 +492,10 @@ export class Leader {
         .catch((error: Error) => log.warn({}, `cannot create an Event: ${escapeText(error.message, 1_000)}`));
     }
   }
+}
+
+function addressOf({ node, addresses: [address], finished }: Pod): GatewayAddress | [] {
+  return node === undefined || address === undefined || finished ? [] : { node, address };
 }
 
 function keyOf({ namespace, name }: Pick<RingObject, 'namespace' | 'name'>): string {

@@ -4,8 +4,9 @@ import type { Finding } from '../../report/findings/finding.ts';
 import type { FleetStepFields } from './fleet-steps.ts';
 import type { ReportedRing } from './messages.ts';
 import type { LabelFacts } from './ring-label.ts';
-import type { RingStatus } from './status.ts';
+import type { RingStatus, WaitingPod } from './status.ts';
 import type { TargetStageFacts } from './target-stage.ts';
+import type { UnfencedStarts } from './unfenced-starts.ts';
 
 /** The leader's facts about one node that has pods of the ring. */
 export interface NodeFacts extends FleetStepFields {
@@ -57,6 +58,9 @@ export interface RingFacts {
   readonly podDigests?: string[];
   readonly nodes: readonly NodeFacts[];
   readonly podStages: TargetStageFacts['podStages'];
+  /** The pods whose apps have not started because of the init container. */
+  readonly waitingPods?: readonly WaitingPod[];
+  readonly unfencedStarts?: UnfencedStarts;
   /** Findings about the gateways themselves. */
   readonly gatewayProblems?: readonly Finding[];
   /**

@@ -9,7 +9,7 @@ import { type Finding, found, oneOfEachCode, ranked, worstFirst } from '../../re
 import { nameList, sentences } from '../../report/findings/words.ts';
 import type { ReportedRing } from './messages.ts';
 import type { NodeFacts, RingFacts } from './ring-facts.ts';
-import type { RingStatus } from './status.ts';
+import type { RingStatus, WaitingPod } from './status.ts';
 import type { StepDecision } from './step.ts';
 import { finalStageOf } from './target-stage.ts';
 
@@ -24,10 +24,11 @@ export function assessRing(
   decision: StepDecision,
   { labelProblem, wentBack, outsideMembers }: Pick<RingStatus, 'outsideMembers' | 'labelProblem' | 'wentBack'>,
 ): RingAssessment {
-  const { nodes, specError, gatewayProblems = [] } = facts;
+  const { ring, nodes, specError, gatewayProblems = [], waitingPods = [] } = facts;
   const reports = nodes.flatMap(({ report }) => report ?? []);
   const coverageGap = coverageFinding(facts);
   const cutOff = cutOffOverNodes(reports);
+  const podsWaiting = waitingPods.length > 0 && waitingFinding(ring, waitingPods);
   const verdicts = [
     ...cutOff.map((one) => headlineOf([one])),
     // Each node reports a verdict, which summarises the ring's health. If several verdicts are equally bad, the first
@@ -36,6 +37,7 @@ export function assessRing(
       .toSorted((a, b) => lowestIndex(a) - lowestIndex(b))
       .map(({ verdict }) => verdict),
     ...(coverageGap ? [headlineOf([coverageGap])] : []),
+    ...(podsWaiting ? [headlineOf([podsWaiting])] : []),
   ];
   const worst = verdicts.reduce((a, b) => (worstFirst(b, a) < 0 ? b : a));
   const [unfenced] = nodes.flatMap(({ waiting }) => waiting);
@@ -50,6 +52,7 @@ export function assessRing(
   const areAllFenced = coverageGap === undefined && reports.flatMap(({ fences }) => fences).length >= facts.pods;
   const findings = ranked([
     coverageGap,
+    podsWaiting,
     ...oneOfEachCode([...cutOff, ...reports.flatMap(({ findings = [] }) => findings)]).filter(
       ({ code }) => code !== 'idle',
     ),
@@ -58,6 +61,7 @@ export function assessRing(
     manualStepDown(facts.ring, decision),
     Math.max(...indices) - Math.min(...indices) > 1 && found('stages_apart', stages),
     wentBack && found('protection_reduced', { members: wentBack.members, areAllFenced }),
+    stages.some((stage) => stage !== 'observe') && unfencedStartFinding(facts),
     labelProblem !== undefined && found('shared_label', labelProblem),
     outsideMembers &&
       found(
@@ -95,6 +99,16 @@ function cutOffOverNodes(reports: readonly ReportedRing[]): Finding[] {
     reports.flatMap(({ cutOff }) => cutOff ?? []),
     ({ why }) => why,
   ).map((group) => found('cut_off', { ...group[0], who: [...new Set(group.flatMap(({ who }) => who))].sort() }));
+}
+
+function waitingFinding(ring: string, pods: readonly WaitingPod[]): Finding {
+  return found('pods_waiting', { ring, pods, who: pods.map(({ pod }) => pod) });
+}
+
+function unfencedStartFinding({ unfencedStarts }: RingFacts): Finding | undefined {
+  if (unfencedStarts === undefined) return undefined;
+  const { pods, newPodsProblem } = unfencedStarts;
+  return pods.length > 0 || newPodsProblem !== undefined ? found('start_unfenced', unfencedStarts) : undefined;
 }
 
 /** Groups the nodes by which kernel modules they lack, and returns one finding for each group. */

@@ -32,8 +32,9 @@ import { decideStep, type StepDecision } from './step.ts';
 import { decideStepBack, pinnedStage, STEP_BACK_STAGE } from './step-back.ts';
 import { finalStageOf } from './target-stage.ts';
 
-/** The maximum numbers of unresponsive nodes and of findings in a status. */
+/** The maximum numbers of unresponsive nodes, of pods in each list, and of findings in a status. */
 const UNRESPONSIVE_NODES_MAX = 20;
+const LISTED_PODS_MAX = 20;
 const FINDINGS_MAX = 16;
 
 const MINUTE_MS = 60_000;
@@ -129,6 +130,7 @@ export function ringStatusOf(facts: RingFacts): {
   const problems = (facts.gatewayProblems ?? []).map(({ text }) => truncateMessage(text));
   const signals = signalsOverNodes(facts, assessment.findings);
   const badSignal = unreadySignal(signals, facts.wallMs);
+  const startFields = startFieldsOf(facts);
   const status: RingStatus = {
     ...baseStatusOf(
       facts,
@@ -144,6 +146,7 @@ export function ringStatusOf(facts: RingFacts): {
     fenced: fences.length,
     podDigests: facts.podDigests,
     idle: fences.filter(({ isUnused }) => isUnused).length || undefined,
+    ...startFields,
     foreign: new Set(reports.flatMap(({ foreigners }) => foreigners)).size,
     stage: stages[0] ?? decision.stages[0],
     stages,
@@ -175,6 +178,7 @@ export function ringStatusOf(facts: RingFacts): {
     assessment.findings.map(keyOf),
     signals.map(({ state, peers }) => [state, peers]),
     facts.podDigests,
+    startFields,
     legacyVerdictText,
     next?.objections,
     waitMs !== undefined,
@@ -184,6 +188,19 @@ export function ringStatusOf(facts: RingFacts): {
     manualStep,
   ]);
   return { status, messageDigest, settling: decision.settling, isRelabelling: isComplete && !labels.isApplied };
+}
+
+/** Returns the fields about the init container that waits for the fence. */
+function startFieldsOf({ waitingPods = [], unfencedStarts }: RingFacts): Partial<RingStatus> {
+  const listed = <T>(all: readonly T[]): T[] | undefined =>
+    all.length > 0 ? all.slice(0, LISTED_PODS_MAX) : undefined;
+  const newPodsProblem = unfencedStarts?.newPodsProblem;
+  return {
+    startUnfenced: unfencedStarts?.pods.length,
+    startUnfencedPods: listed(unfencedStarts?.pods ?? []),
+    newPodsProblem: newPodsProblem && truncateMessage(newPodsProblem),
+    waitingPods: listed(waitingPods),
+  };
 }
 
 function manualStepOf({ nodes, before }: RingFacts): FleetStep | undefined {
@@ -469,6 +486,9 @@ export function differsBeyondMessages(a: RingStatus | undefined, b: RingStatus):
         allFindings: [],
         signals: [],
         podDigests: [],
+        startUnfencedPods: undefined,
+        newPodsProblem: undefined,
+        waitingPods: undefined,
         manualStep: undefined,
         labelHandover: undefined,
         knocks: status.knocks?.kind,

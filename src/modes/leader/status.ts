@@ -46,6 +46,21 @@ export const manualStepSchema = z.object({
   atMs: count.describe('When the command was run, in milliseconds since the epoch.'),
 });
 
+export type GatewayCondition = 'Running' | 'Missing' | 'Unschedulable' | 'NotReady' | 'Unresponsive';
+
+const waitingPodSchema = z.object({
+  pod: z.string(),
+  node: z.string(),
+  gateway: z
+    .string()
+    .describe("The state of the node's gateway: Running, Missing, Unschedulable, NotReady or Unresponsive."),
+  stuck: z
+    .string()
+    .optional()
+    .describe("Set if the init container cannot run. The value is the kubelet's reason, such as ImagePullBackOff."),
+});
+export type WaitingPod = z.output<typeof waitingPodSchema>;
+
 export const statusSchema = z.object({
   observedGeneration: count,
   installation: z
@@ -121,8 +136,17 @@ export const statusSchema = z.object({
   startUnfenced: count
     .optional()
     .describe(
-      'The number of pods that would start before their fence after a reboot, because webhook.awaitGateway has not been applied to them.',
+      'The number of pods that would start before their fence after a reboot, because they lack the init container ringfence-await.',
     ),
+  startUnfencedPods: z.array(z.string()).optional().describe('The names of up to 20 of those pods.'),
+  newPodsProblem: z
+    .string()
+    .optional()
+    .describe("Set if the ring's new pods would not wait for their fences. It gives the cause, the cost and the fix."),
+  waitingPods: z
+    .array(waitingPodSchema)
+    .optional()
+    .describe('Up to 20 pods whose apps have not started for 20 s, because of the init container ringfence-await.'),
   foreign: count.optional().describe('The number of live members from other rings.'),
   stage: stage.optional().describe('The lowest stage of any fence.'),
   stages: z

@@ -5,8 +5,10 @@
  */
 
 import { type Clock, every } from '../../base/process/clock.ts';
+import type { Log } from '../../control/telemetry/log/log.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import type { WritableApi } from '../../inputs/kubernetes/api.ts';
+import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { createPodWatch, type PodWatch } from '../../inputs/kubernetes/pod-watch.ts';
 import { type Finding, found } from '../../report/findings/finding.ts';
 
@@ -18,7 +20,16 @@ const WHY_MAX_BYTES = 300;
 const PROBE_LABEL = 'ringfence.dev/webhook-probe';
 const FAILED_CALL = /failed calling webhook "probe\.ringfence\.dev": (.*)/;
 
+/** Whether the webhook makes new pods wait for their fences. */
+export interface WebhookStatus {
+  /** `off` means that the chart has not registered the wait, and `down` that no replica is running. */
+  readonly state: 'on' | 'off' | 'down' | 'unreachable';
+  /** The escaped names of the pull secrets that a pod must have. */
+  readonly pullSecrets: readonly string[];
+}
+
 interface WebhookProbeOptions {
+  readonly log: Pick<Log, 'warn'>;
   readonly api: WritableApi;
   readonly clock: Clock;
   readonly installation: { readonly namespace: string; readonly release: string };
@@ -45,10 +56,24 @@ export class WebhookProbe {
     });
   }
 
+  /**
+   * By default, the chart installs the webhook even in clusters whose API server cannot reach it. That is no problem at
+   * `observe`, so only `status` reports it.
+   */
   findings(): Finding[] {
-    return this.#failures < FAILURES_MIN
-      ? []
-      : [found('webhook_unreachable', escapeText(this.#why, WHY_MAX_BYTES), '')];
+    if (this.#failures < FAILURES_MIN || this.#activeReplicas().every(isOptional)) return [];
+    return [found('webhook_unreachable', escapeText(this.#why, WHY_MAX_BYTES), '')];
+  }
+
+  /** Undefined until the replicas have been listed. The chart describes its settings in their annotations. */
+  status(): WebhookStatus | undefined {
+    if (!this.#replicas.synced()) return undefined;
+    const replicas = this.#activeReplicas().filter(({ annotations }) => annotations['await-gateway'] !== 'false');
+    const names = replicas[0]?.annotations['pull-secrets']?.split(',') ?? [];
+    const pullSecrets = names.map((name) => escapeText(name, 253));
+    if (replicas.length === 0) return { state: 'off', pullSecrets };
+    if (!replicas.some(({ running }) => running)) return { state: 'down', pullSecrets };
+    return { state: this.#failures < FAILURES_MIN ? 'on' : 'unreachable', pullSecrets };
   }
 
   start(): void {
@@ -68,6 +93,12 @@ export class WebhookProbe {
     this.#isProbing = false;
     this.#failures = why === undefined ? 0 : this.#failures + 1;
     this.#why = why ?? '';
+    if (this.#failures === FAILURES_MIN)
+      this.#options.log.warn({}, `the API server cannot call the webhook: ${escapeText(this.#why, WHY_MAX_BYTES)}`);
+  }
+
+  #activeReplicas(): readonly Pod[] {
+    return this.#replicas.pods().filter(({ finished, leaving }) => !finished && !leaving);
   }
 
   /** Other errors, such as a denial by another webhook, say nothing about ours. */
@@ -84,4 +115,8 @@ export class WebhookProbe {
       return FAILED_CALL.exec((error as Error).message)?.[1];
     }
   }
+}
+
+function isOptional({ annotations }: Pod): boolean {
+  return annotations['await-gateway'] === 'auto' && annotations['injects-sidecars'] !== 'true';
 }

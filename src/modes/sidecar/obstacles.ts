@@ -5,8 +5,9 @@
  */
 
 import { valueAt } from '../../inputs/config/file/fields.ts';
+import { listOf } from '../../inputs/kubernetes/fields.ts';
 import { whyMeshTakes } from '../../inputs/kubernetes/mesh.ts';
-import { ANNOTATION_PREFIX, listOf } from '../../inputs/kubernetes/pod.ts';
+import { ANNOTATION_PREFIX } from '../../inputs/kubernetes/pod.ts';
 import { parseQuantity } from '../../inputs/kubernetes/quantity.ts';
 import { isFields } from './changes.ts';
 import { CONTAINER_NAMES, resourcesOf, VOLUME_NAMES } from './containers.ts';

@@ -1,7 +1,8 @@
 /** Adds a sidecar's containers, volumes and annotations to a pod, and removes them again. */
 import * as z from 'zod';
 import { valueAt } from '../../inputs/config/file/fields.ts';
-import { ANNOTATION_PREFIX, fieldsOf, listOf, textOf } from '../../inputs/kubernetes/pod.ts';
+import { fieldsOf, listOf, textOf } from '../../inputs/kubernetes/fields.ts';
+import { ANNOTATION_PREFIX } from '../../inputs/kubernetes/pod.ts';
 import { FENCE_CONTAINER } from '../gateway/plan.ts';
 import { isEmpty, type ManifestFields, withValue } from './changes.ts';
 import { CONFIG_ANNOTATION, CONTAINER_NAMES, type SidecarParts, VOLUME_NAMES } from './containers.ts';

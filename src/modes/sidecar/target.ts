@@ -3,8 +3,9 @@
 import { fenceSchema } from '../../inputs/config/fence-schema.ts';
 import { valueAt } from '../../inputs/config/file/fields.ts';
 import { gatewaySchema } from '../../inputs/config/gateway-schema.ts';
+import { fieldsOf, listOf, textOf } from '../../inputs/kubernetes/fields.ts';
 import type { MeshSettings } from '../../inputs/kubernetes/mesh.ts';
-import { ANNOTATION_PREFIX, fieldsOf, listOf, type Pod, readPod, textOf } from '../../inputs/kubernetes/pod.ts';
+import { ANNOTATION_PREFIX, type Pod, readPod } from '../../inputs/kubernetes/pod.ts';
 import { type AnnotationValues, type PodAnnotations, parseAnnotations } from '../gateway/annotations.ts';
 import { extraRings } from '../gateway/extra-ports.ts';
 import {

@@ -1,87 +1,105 @@
 /**
- * Adds an init container that delays a new member's app until the gateway has fenced its pod. No I/O.
+ * Decides whether a new pod waits for its fence. No I/O.
  *
  * The API server sends the webhook only the pods that match both `gateway.namespaces` and `gateway.selector`. By
- * default, these settings match ring members and the apps that Ringfence recognises. If either setting contains a
- * `${VARIABLE}`, the API server does not filter pods by that setting.
+ * default, these settings match ring members, the apps that Ringfence recognises, and their possible siblings. If
+ * either setting contains a `${VARIABLE}`, the API server does not filter pods by that setting.
  */
 
-import { valueAt } from '../../inputs/config/file/fields.ts';
+import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
+import { fieldsOf, listOf } from '../../inputs/kubernetes/fields.ts';
+import { objectNameOf, type RingObject } from '../../inputs/kubernetes/gossip-ring.ts';
 import type { Namespace } from '../../inputs/kubernetes/namespace-watch.ts';
-import { AWAIT_CONTAINER, fieldsOf, listOf, textOf } from '../../inputs/kubernetes/pod.ts';
-import { parseQuantity } from '../../inputs/kubernetes/quantity.ts';
-import { jsonPatch, type PatchOperation, withValue } from '../sidecar/changes.ts';
-import { gatewayRingsOf, type Policy } from './decide.ts';
+import type { Pod } from '../../inputs/kubernetes/pod.ts';
+import { APP_NAME_LABEL, appIdOf, MEMBER_LABEL, NAMES_WITH_SIBLINGS } from '../gateway/known-apps.ts';
+import { isMemberByLabels, siblingAppOf, waitObstacleOf } from '../gateway/may-wait.ts';
+import type { PodPlan } from '../gateway/plan.ts';
+import { readStatus } from '../leader/status.ts';
+import { jsonPatch, type PatchOperation } from '../sidecar/changes.ts';
+import { type AwaitContainerOptions, withAwaitContainer } from './await-container.ts';
+import { gatewayPlanOf } from './decide.ts';
 import type { NewPod } from './review.ts';
 
-/**
- * After this timeout the app starts without a fence, so that a missing gateway does not block it. A gateway needs about
- * ten seconds after a node boots.
- */
-const WAIT_TIMEOUT = '60s';
-
-/**
- * The init container runs `ringfence await`, which needs about 40 MB of its own memory and maps 50 MB of files. If the
- * init container ran out of memory, the app would not start.
- */
-const MEMORY_MIN_BYTES = 100e6;
-
-/**
- * Returns the patch that adds the init container. The patch is empty if no gateway will fence the pod, if the pod
- * already has the init container, or if the pod's memory limits are too low to run it.
- */
-export function awaitGatewayPatch(
-  pod: NewPod,
-  namespace: Namespace,
-  { gateway, image }: Policy,
-): readonly PatchOperation[] {
-  if (pod.summary.awaitsFence || gatewayRingsOf(pod.summary, namespace, gateway) === undefined) return [];
-  const spec = fieldsOf(fieldsOf(pod.object)['spec']);
-  const others = listOf(spec['initContainers']);
-  const app = listOf(spec['containers']).find(hasEnoughMemory);
-  if (app === undefined || !hasEnoughMemory(spec)) return [];
-  const container = containerOf(image, app, spec);
-  // The new init container goes first, because another init container may be a native sidecar that gossips.
-  return jsonPatch(pod.object, withValue(pod.object, ['spec', 'initContainers'], [container, ...others]));
+export interface AwaitPolicy extends AwaitContainerOptions {
+  readonly gateway?: GatewayFile | undefined;
+  /** The names of the pull secrets that the image needs. */
+  readonly imagePullSecrets: readonly string[];
 }
 
-/** Whether the memory limit of a container or pod is high enough to run `ringfence await`. */
-function hasEnoughMemory(owner: unknown): boolean {
-  const bytes = parseQuantity(textOf(valueAt(owner, ['resources', 'limits', 'memory'])));
-  return !bytes || bytes >= MEMORY_MIN_BYTES;
+export interface AwaitContext {
+  /**
+   * With `always`, every member waits. With `auto`, a member waits only if its ring filters gossip or is about to, and
+   * only if it has the image's pull secrets.
+   */
+  readonly mode: 'always' | 'auto';
+  readonly namespace: Namespace;
+  readonly gossipRings: readonly RingObject[];
+}
+
+/** Returns the patch that adds the init container. It is empty if the pod does not wait, or already has one. */
+export function awaitGatewayPatch(pod: NewPod, context: AwaitContext, policy: AwaitPolicy): readonly PatchOperation[] {
+  if (!shouldWait(pod.summary, context, policy)) return [];
+  return jsonPatch(pod.object, withAwaitContainer(pod.object, policy));
+}
+
+function shouldWait(pod: Pod, context: AwaitContext, { gateway, imagePullSecrets }: AwaitPolicy): boolean {
+  // With `always`, the chart's matchConditions decide which pods can get the image.
+  const neededSecrets = context.mode === 'auto' ? imagePullSecrets : [];
+  if (gateway === undefined || pod.awaitsFence || waitObstacleOf(pod, neededSecrets) !== undefined) return false;
+  const local = context.gossipRings.filter((object) => coversNamespace(object, pod.namespace));
+  const ofApp = local.filter((object) => namingIn(object, pod) !== undefined);
+  // The table of known apps finds all members of its rings. Their siblings, such as a Prometheus server, need not wait.
+  const hasRing = ofApp.some((object) => namingIn(object, pod) !== 'table');
+  const member = asMember(pod, gateway, hasRing);
+  const plan = member && gatewayPlanOf(member, context.namespace, gateway);
+  if (plan === undefined) return false;
+  if (context.mode === 'always') return true;
+  // A ring can keep a name that its new pods no longer imply (app-namings.ts), so look it up by its app too.
+  const names = (plan.rings ?? []).map(({ cluster }) => objectNameOf(cluster));
+  const objects = [...ofApp, ...local.filter(({ name }) => names.includes(name))];
+  return objects.length === 0 ? isConfiguredToFilter(plan) : objects.some((object) => mayFilter(object, plan));
+}
+
+/** Anyone can create a GossipRing with any name in their own namespace. It must not affect other namespaces' pods. */
+function coversNamespace(object: RingObject, namespace: string): boolean {
+  return object.namespace === namespace || listOf(object.status['namespaces']).includes(namespace);
+}
+
+/** Returns how the ring's name was derived for the pod's app, or undefined if that app is not in the ring. */
+function namingIn({ status }: RingObject, pod: Pod): unknown {
+  const appId = appIdOf(pod);
+  return Object.entries(fieldsOf(status['namings'])).find(([id]) => id === appId)?.[1];
 }
 
 /**
- * Builds the init container, with the same resources and user as the app's container. Any LimitRange, quota or
- * OpenShift SCC that allows the app therefore also allows the init container.
+ * Returns the pod as a member, or undefined if it cannot be one. Only its gateway can tell whether a sibling gossips,
+ * and only after the app has started. So every sibling waits, and is planned as if it had the members' label.
+ *
+ * A new Helm release has no GossipRing yet. Its siblings are recognised by the app's name.
  */
-function containerOf(image: string, app: unknown, spec: unknown): object {
-  const amounts = (kind: 'requests' | 'limits'): object =>
-    pick(valueAt(app, ['resources', kind]), ['cpu', 'memory', 'ephemeral-storage']);
-  const context = { ...fieldsOf(valueAt(spec, ['securityContext'])), ...fieldsOf(valueAt(app, ['securityContext'])) };
-  return {
-    name: AWAIT_CONTAINER,
-    image,
-    // Avoid pulling the image, because this pod may lack the pull secret. The image is already on the node, because the
-    // gateway uses it.
-    imagePullPolicy: 'IfNotPresent',
-    command: ['sh', '-c', `ringfence await --timeout ${WAIT_TIMEOUT} || echo 'The app starts without a fence.'`],
-    // An init container's resources are not added to the app's, so the pod keeps its totals and its QoS class.
-    resources: { requests: amounts('requests'), limits: amounts('limits') },
-    securityContext: {
-      runAsNonRoot: true,
-      runAsUser: context['runAsUser'] || 7946,
-      ...pick(context, ['runAsGroup']),
-      readOnlyRootFilesystem: true,
-      allowPrivilegeEscalation: false,
-      capabilities: { drop: ['ALL'] },
-      // Set a profile only if the app has one. The Pod Security level `restricted` requires a profile, but OpenShift's
-      // SCC `anyuid` rejects all profiles.
-      ...(context['seccompProfile'] !== undefined && { seccompProfile: { type: 'RuntimeDefault' } }),
-    },
-  };
+function asMember(pod: Pod, gateway: GatewayFile, hasRing: boolean): Pod | undefined {
+  if (isMemberByLabels(pod, gateway)) return pod;
+  const mayHaveMembers = hasRing || NAMES_WITH_SIBLINGS.includes(pod.labels[APP_NAME_LABEL] ?? '');
+  if (!mayHaveMembers || siblingAppOf(pod, gateway) === undefined) return undefined;
+  return { ...pod, labels: { ...pod.labels, [MEMBER_LABEL.key]: MEMBER_LABEL.value } };
 }
 
-function pick(fields: unknown, keys: readonly string[]): object {
-  return Object.fromEntries(Object.entries(fieldsOf(fields)).filter(([key]) => keys.includes(key)));
+/** Whether the ring is above `observe`, or will advance. The order of the sources is that of target-stage.ts. */
+function mayFilter(object: RingObject, plan: PodPlan): boolean {
+  const { stages = [], step, heldAt, goal } = readStatus(object.status) ?? {};
+  if ([...stages, step?.to].some(isAboveObserve)) return true;
+  if (heldAt !== undefined) return isAboveObserve(heldAt);
+  const specStage = object.spec['stage'];
+  if (specStage !== undefined) return isAboveObserve(specStage);
+  return isAboveObserve(goal) || isConfiguredToFilter(plan);
+}
+
+/** Whether the chart's values or an annotation configure a stage above `observe`, or settings that need one. */
+function isConfiguredToFilter({ configuredStages = [], fences }: PodPlan): boolean {
+  const stages = configuredStages.map((configured) => configured?.stage);
+  return [...stages, ...fences.map(({ floor }) => floor)].some(isAboveObserve);
+}
+
+function isAboveObserve(stage: unknown): boolean {
+  return stage !== undefined && stage !== 'observe';
 }

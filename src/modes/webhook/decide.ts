@@ -138,7 +138,7 @@ function gatewayConflict(
 ): string | undefined {
   // Check only the pods that match the gateway's selector. Skip the apps that a gateway recognises automatically
   // (known-apps.ts), because they may have opted in to sidecars before gateways could recognise them.
-  const rings = gateway && isSelectedPod(pod, gateway) ? gatewayRingsOf(pod, namespace, gateway) : undefined;
+  const rings = gateway && isSelectedPod(pod, gateway) ? gatewayPlanOf(pod, namespace, gateway)?.rings : undefined;
   if (rings === undefined) return undefined;
   if (parseAnnotations(pod.annotations, namespace.annotations).values.inject === undefined) {
     return `is already protected by the gateway. To switch to a sidecar, annotate the pod with ${INJECT}: enabled. To keep using the gateway, annotate it with ${INJECT}: disabled`;
@@ -149,12 +149,12 @@ function gatewayConflict(
   return `is in the ring ${renamed.cluster}, which gateways protect. The sidecar would use a different cluster label and cut the pod off: annotate the pod with ${ANNOTATION_PREFIX}cluster: ${renamed.cluster}`;
 }
 
-/** Returns the rings in which a gateway will fence the new pod. Undefined if no gateway will. */
-export function gatewayRingsOf(
+/** Predicts how a gateway will fence the new pod. Undefined if no gateway will. */
+export function gatewayPlanOf(
   pod: Pod,
   { annotations, mesh }: Namespace,
   gateway: GatewayFile | undefined,
-): PodPlan['rings'] {
+): PodPlan | undefined {
   if (gateway === undefined || (gateway.namespaces.length > 0 && !gateway.namespaces.includes(pod.namespace)))
     return undefined;
   const app = gateway.selector === undefined && !hasMemberLabel(pod) ? knownAppOf(pod) : undefined;
@@ -164,8 +164,8 @@ export function gatewayRingsOf(
     namespaceAnnotations: annotations,
     origin: app ? { app } : {},
   };
-  const { rings, skipped } = forecastPod({ ...known, namespaceMesh: mesh }, gateway);
-  return skipped === undefined ? rings : undefined;
+  const plan = forecastPod({ ...known, namespaceMesh: mesh }, gateway);
+  return plan.skipped === undefined ? plan : undefined;
 }
 
 /**
@@ -179,7 +179,7 @@ function leavesGatewayRingWarning(
   { rings }: Patched,
   { gateway }: Policy,
 ): readonly string[] {
-  const left = gatewayRingsOf(pod, namespace, gateway)?.find(({ port, cluster }) =>
+  const left = gatewayPlanOf(pod, namespace, gateway)?.rings?.find(({ port, cluster }) =>
     rings.some((ring) => ring.port === port && ring.cluster !== cluster),
   );
   if (left === undefined) return [];

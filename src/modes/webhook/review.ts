@@ -1,7 +1,8 @@
 /** Reads and answers an AdmissionReview of admission.k8s.io/v1. No I/O. */
 import * as z from 'zod';
 import { formatPath } from '../../inputs/config/issues.ts';
-import { fieldsOf, type Pod, textOf } from '../../inputs/kubernetes/pod.ts';
+import { fieldsOf, textOf } from '../../inputs/kubernetes/fields.ts';
+import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { isFields, type PatchOperation } from '../sidecar/changes.ts';
 import { readTarget } from '../sidecar/target.ts';
 

@@ -1,4 +1,4 @@
-/** Assembles the webhook from its certificates, namespace watch, routes and listeners. */
+/** Assembles the webhook from its certificates, watches, routes and listeners. */
 
 import { SYSTEM_CLOCK } from '../../base/process/clock.ts';
 import { oneLine } from '../../base/process/exit.ts';
@@ -9,8 +9,9 @@ import type { Endpoint } from '../../proxy/contract.ts';
 import { type AdminResponse, json, text } from '../../report/admin/http.ts';
 import type { MetricsPage } from '../../report/metrics/metrics-page.ts';
 import { createProblemLogger } from '../gateway/cluster-watch.ts';
-import { awaitGatewayPatch } from './await-gateway.ts';
+import { type AwaitContext, type AwaitPolicy, awaitGatewayPatch } from './await-gateway.ts';
 import { decideInjection, hasOptedIn, type Policy } from './decide.ts';
+import { createGossipRingLookup, type GossipRingLookup } from './gossip-rings.ts';
 import { createWebhookMetrics, type WebhookState } from './metrics.ts';
 import { createNamespaceLookup, type NamespaceLookup } from './namespaces.ts';
 import { type NewPod, type ReviewDecision, readReview, reviewResponse } from './review.ts';
@@ -21,7 +22,8 @@ export interface WebhookOptions {
   readonly adminAddress: Endpoint;
   readonly certFile: string;
   readonly keyFile: string;
-  readonly policy: Policy;
+  /** Returns the current policy. The gateways' settings can change while the webhook runs. */
+  policy(): Policy & AwaitPolicy;
   readonly api: KubernetesApi;
   readonly log: Log;
 }
@@ -41,6 +43,22 @@ export async function startWebhook(options: WebhookOptions): Promise<Webhook> {
     clock: SYSTEM_CLOCK,
     onProblem: createProblemLogger(log, 'namespaces'),
   });
+  const { gateway } = options.policy();
+  const gossipRings =
+    gateway &&
+    createGossipRingLookup(gateway.namespaces, {
+      api,
+      clock: SYSTEM_CLOCK,
+      onProblem: createProblemLogger(log, 'GossipRings'),
+    });
+  const awaitRoute = (mode: AwaitContext['mode']) => async (body: string) => {
+    // The leader's probe gets this error too, and reports it.
+    if (!namespaces.synced() && namespaces.problem() !== undefined)
+      throw new HttpError(503, `the webhook cannot list namespaces: ${namespaces.problem()}`);
+    return review(body, (pod, isDryRun) =>
+      decideAwaitGateway(pod, isDryRun, { mode, namespaces, gossipRings }, options),
+    );
+  };
   const state: WebhookState = {
     reviews: new Map(),
     failures: 0,
@@ -54,8 +72,9 @@ export async function startWebhook(options: WebhookOptions): Promise<Webhook> {
     routes: {
       'POST /inject': (body) =>
         review(body, (pod, isDryRun) => decideSidecar(pod, isDryRun, namespaces, state, options)),
-      'POST /await-gateway': (body) =>
-        review(body, (pod, isDryRun) => decideAwaitGateway(pod, isDryRun, namespaces, options)),
+      'POST /await-gateway': awaitRoute('always'),
+      // An earlier release lacks this route, so with its image, `auto` adds nothing to pods.
+      'POST /await-gateway/auto': awaitRoute('auto'),
     },
     onFailure(why) {
       state.failures++;
@@ -67,6 +86,7 @@ export async function startWebhook(options: WebhookOptions): Promise<Webhook> {
   const admin = await startListener({ name: 'the admin API', address: options.adminAddress, routes });
   certificates.start(SYSTEM_CLOCK);
   namespaces.start();
+  gossipRings?.start();
   return {
     address: reviews.address,
     adminAddress: admin.address,
@@ -78,6 +98,7 @@ export async function startWebhook(options: WebhookOptions): Promise<Webhook> {
       await Promise.all([reviews.stop(), admin.stop()]);
       certificates.stop();
       namespaces.stop();
+      gossipRings?.stop();
     },
   };
 }
@@ -123,7 +144,7 @@ async function decideSidecar(
   // The API server sends only pods that have opted in. If this pod does not appear to have opted in, the cached copy of
   // its namespace is stale.
   const namespace = await namespaces.find(pod.summary.namespace, (known) => hasOptedIn(pod, known));
-  const decision = decideInjection(pod, namespace, policy);
+  const decision = decideInjection(pod, namespace, policy());
   if (!isDryRun) {
     reviews.set(decision.outcome, (reviews.get(decision.outcome) ?? 0) + 1);
     logDecision(log, pod, decision);
@@ -131,18 +152,21 @@ async function decideSidecar(
   return decision;
 }
 
-/**
- * Decides whether to add the init container that waits for the gateway. This function never denies a pod. Without the
- * container, the app merely runs without a fence for a few seconds.
- */
+interface AwaitSources extends Pick<AwaitContext, 'mode'> {
+  readonly namespaces: NamespaceLookup;
+  readonly gossipRings: GossipRingLookup | undefined;
+}
+
+/** Decides whether to add the init container that waits for the gateway. This function never denies a pod. */
 async function decideAwaitGateway(
   pod: NewPod,
   isDryRun: boolean,
-  namespaces: NamespaceLookup,
+  { mode, namespaces, gossipRings }: AwaitSources,
   { policy, log }: WebhookOptions,
 ): Promise<ReviewDecision> {
   const { namespace, name } = pod.summary;
-  const patch = awaitGatewayPatch(pod, await namespaces.find(namespace, () => true), policy);
+  const [found, objects = []] = await Promise.all([namespaces.find(namespace, () => true), gossipRings?.all()]);
+  const patch = awaitGatewayPatch(pod, { mode, namespace: found, gossipRings: objects }, policy());
   const podName = oneLine(`${namespace}/${name}`);
   if (patch.length > 0 && !isDryRun) log.info({ pod: podName }, `the app of ${podName} will wait for its fence`);
   return { outcome: patch.length > 0 ? 'injected' : 'ignored', patch };

@@ -22,8 +22,11 @@ import {
 
 export interface PodNetwork extends Network {
   readonly namespace: number;
-  /** Opens a TCP socket on `port` of every address, for a server of node:net to take over. Throws a SystemError. */
-  bindStream(port: number): number;
+  /**
+   * Opens a TCP socket on `port`, for a server of node:net to take over. The default `address` stands for every address
+   * of both families. Throws a SystemError.
+   */
+  bindStream(port: number, address?: string): number;
   /**
    * Releases the namespace, which would otherwise outlive its pod. The caller must first close all sockets that it
    * opened there.
@@ -87,13 +90,13 @@ export function openPodNetwork(calls: Syscalls, file: string): PodNetwork {
         return socket.bind({ fd });
       });
     },
-    bindStream(port) {
-      const family = there.inside(hasIpv6) ? 6 : 4;
-      const fd = there.socket(family, SOCK_STREAM);
+    bindStream(port, address = ANY[6]) {
+      const local = address === ANY[6] && !there.inside(hasIpv6) ? ANY[4] : address;
+      const fd = there.socket(local.includes(':') ? 6 : 4, SOCK_STREAM);
       try {
         there.setInt(fd, SOL_SOCKET, SO_REUSEADDR, 1);
         there.setInt(fd, SOL_SOCKET, SO_REUSEPORT, 1);
-        there.bind(fd, sockaddr(parseAddress(ANY[family]) as Uint8Array, port));
+        there.bind(fd, sockaddr(parseAddress(local) as Uint8Array, port));
         return fd;
       } catch (error) {
         there.close(fd);

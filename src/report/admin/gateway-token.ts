@@ -7,7 +7,7 @@ import { renameSync, writeFileSync } from 'node:fs';
 import type { Clock } from '../../base/process/clock.ts';
 import type { Log } from '../../control/telemetry/log/log.ts';
 import type { KubernetesApi } from '../../inputs/kubernetes/api.ts';
-import { fieldsOf } from '../../inputs/kubernetes/pod.ts';
+import { fieldsOf } from '../../inputs/kubernetes/fields.ts';
 import { createWatch, type Watch } from '../../inputs/kubernetes/watch.ts';
 
 /** How long a token stays valid after it was replaced. */

@@ -11,6 +11,7 @@ import type { Stage } from '../../core/policy/stage.ts';
 import { escapeText, shellWord } from '../../core/protocol/codec/text.ts';
 import { movedPortText } from './moved-port.ts';
 import type { FindingAlert, FindingRow, Headline } from './row.ts';
+import { type ShownWaitingPod, waitingPodsText } from './waiting-text.ts';
 import {
   asSentence,
   figure,
@@ -202,6 +203,21 @@ const ROWS = {
       head: `The members of ${ring} have not found each other`,
       text: `Several replicas, including ${nameList(who)}, are running but have received no gossip for more than a minute. ${remedy}`,
       short: 'Members never joined',
+    }),
+  },
+  pods_waiting: {
+    makesBad: 'coverage',
+    scope: 'leader',
+    level: 'problem',
+    verdict: 'unsure',
+    alert: alert('PodsWaiting', 'warning'),
+    summary: 'A pod is waiting for its fence, or is stuck on the init container.',
+    remedy: "Fix its node's gateway, or the image pull.",
+    object: { reason: 'PodsWaiting', effect: 'unready', hasEvent: true },
+    say: ({ ring, pods }: InRing<{ pods: readonly ShownWaitingPod[]; who: Names }>) => ({
+      head: `${pods.length === 1 ? 'A pod' : some(pods.length, 'pod')} of ${ring} cannot start yet`,
+      text: waitingPodsText(pods),
+      short: `${some(pods.length, 'pod')} waiting`,
     }),
   },
   node_silent: {
@@ -1035,13 +1051,25 @@ const ROWS = {
     object: { reason: 'SharedLabel' },
     say: (what: string) => what,
   },
+  start_unfenced: {
+    scope: 'leader',
+    level: 'warning',
+    summary: 'Some apps would start before their fences.',
+    remedy: 'Restart them with `webhook.awaitGateway` on.',
+    say: ({ pods, fix, newPodsProblem }: { pods: Names; fix: string; newPodsProblem: string | undefined }) =>
+      sentences(
+        newPodsProblem ?? false,
+        pods.length > 0 && `After a node reboots, ${nameList(pods)} would start without waiting for a fence.`,
+        newPodsProblem === undefined && fix,
+      ),
+  },
   met_other_ring: {
     level: 'warning',
     alert: alert('MetOtherRing', 'warning', '1m'),
     summary:
       'A member exchanged gossip with another ring. If that ring has no fences, it may keep sending data to your instances.',
     remedy:
-      'Find your instances in that ring with `ringfence check`, and forget them there. To prevent this, set `webhook.awaitGateway`.',
+      'Find your instances in that ring with `ringfence check`, and forget them there. To prevent this, keep `webhook.awaitGateway` on.',
     object: { reason: 'MetOtherRing' },
     say: (who: string) =>
       `This ring exchanged gossip with ${who}, a member of another ring. Your fences remove the foreign members from this ring. If the other ring has no fences, it may still list your members and instances, and send its data to your instances. To find your instances in the other ring, run "ringfence check", or open /ring or /ingester/ring on the foreign member. Then forget your instances in that ring.`,

@@ -47,7 +47,14 @@ export const target = defineTarget({
     const policy = { ...POLICY, unfit, gateway: hasGateway ? GATEWAY : undefined };
     const given = structuredClone(pod.object);
     const decision = decideInjection(pod, TRACES, policy);
-    applyPatch(pod.object, awaitGatewayPatch(pod, TRACES, policy));
+    applyPatch(
+      pod.object,
+      awaitGatewayPatch(
+        pod,
+        { mode: 'always', namespace: TRACES, gossipRings: [] },
+        { ...policy, awaitTimeout: '10m', imagePullSecrets: [] },
+      ),
+    );
     deepStrictEqual(pod.object, given, 'the pod of the review is not changed');
     assertPrintable([decision.why, ...(decision.warnings ?? [])].join('\n'));
     JSON.stringify(reviewResponse(uid, decision));

@@ -21,10 +21,14 @@ const REGISTRATIONS = '/apis/admissionregistration.k8s.io/v1/mutatingwebhookconf
 const TRACES = '/api/v1/namespaces/traces';
 const POLICY = {
   image: 'ringfence:1',
-  unfit: 'skip',
+  awaitTimeout: '10m',
+  imagePullSecrets: [],
   gateway: parseConfig('gateway: {}', 'g.yaml', {}).gateway,
 } as const;
 const labelled = (labels: object): object => member(undefined, {}, labels);
+/** A pod without a gossip port. */
+const plain = (labels: object, container: object = {}): object =>
+  member(undefined, { containers: [{ ...APP, ports: undefined, ...container }] }, labels);
 
 t.test('the wait on an API server', { skip }, async (t) => {
   const { call } = await startApiServer(t);
@@ -35,7 +39,11 @@ t.test('the wait on an API server', { skip }, async (t) => {
   const webhook = createServer(authority.issue('webhook', ['127.0.0.1']), async (request, response) => {
     asked.push(Number.parseInt(request.url?.slice(1) ?? '', 10));
     const { uid, pod } = readReview(await text(request)) as { uid: string; pod: NewPod };
-    const patch = awaitGatewayPatch(pod, { uid, name: 'traces', labels: {}, annotations: {} }, POLICY);
+    const patch = awaitGatewayPatch(
+      pod,
+      { mode: 'always', namespace: { uid, name: 'traces', labels: {}, annotations: {} }, gossipRings: [] },
+      POLICY,
+    );
     response
       .setHeader('content-type', 'application/json')
       .end(JSON.stringify(reviewResponse(uid, { outcome: 'injected', patch })));
@@ -76,8 +84,17 @@ t.test('the wait on an API server', { skip }, async (t) => {
     const tempo = { 'app.kubernetes.io/name': 'tempo', 'app.kubernetes.io/instance': 'a' };
     for (const labels of [tempo, { app: 'consul', release: 'a' }, { gossip_ring_member: 'true' }])
       t.equal(await isAsked(labelled(labels)), true, JSON.stringify(labels));
-    for (const labels of [{}, { app: 'consul' }, { ...tempo, 'app.kubernetes.io/component': 'gateway' }])
-      t.equal(await isAsked(labelled(labels)), false, JSON.stringify(labels));
+    for (const labels of [{}, { app: 'consul' }, { ...tempo, 'app.kubernetes.io/component': 'canary' }])
+      t.equal(await isAsked(plain(labels)), false, JSON.stringify(labels));
+  });
+
+  await t.test("it asks about possible siblings, but not about every Helm release's pods", async (t) => {
+    const release = { 'app.kubernetes.io/name': 'renamed', 'app.kubernetes.io/instance': 'a' };
+    t.equal(await isAsked(plain({ ...release, 'app.kubernetes.io/name': 'cortex' })), true, 'by its name');
+    t.equal(await isAsked(plain(release, { args: ['-target=querier'] })), true, 'by its arguments');
+    t.equal(await isAsked(plain(release, { ports: [{ containerPort: 7946 }] })), true, 'by its port');
+    t.equal(await isAsked(plain(release, { args: ['-v'], ports: [{ containerPort: 80 }] })), false);
+    t.equal(await isAsked(plain({}, { args: ['-target=querier'] })), false, 'without a release');
   });
 
   await t.test('it reads written selectors as a gateway does', async (t) => {

@@ -4,6 +4,7 @@ import { START_WITHIN_MS } from '../../../src/control/fence/unused-port.ts';
 import { describeNotGossip } from '../../../src/core/protocol/not-gossip.ts';
 import type { GatewayFile } from '../../../src/inputs/config/gateway-schema.ts';
 import { parseConfig } from '../../../src/inputs/config/load.ts';
+import type { Pod } from '../../../src/inputs/kubernetes/pod.ts';
 import { AppPorts, PORT_CHECK_INTERVAL_MS } from '../../../src/modes/gateway/app-ports.ts';
 import { planPod } from '../../../src/modes/gateway/plan.ts';
 import { matches } from '../../matches.ts';
@@ -23,7 +24,11 @@ function planAfter({ direction = 'outbound', excerpt = HTTP2, stage = 'observe',
     rejections: { rejections: () => [{ direction, excerpt, reason: 'stream_unknown_type' }] },
     path: { counts: () => ({ streamsOutbound: 1 }) },
   } as unknown as FenceState;
-  const ports = new AppPorts('ns', { listens: () => listens, readSockets: () => undefined }, 0);
+  const ports = new AppPorts(
+    'ns',
+    { isClusterCurrent: () => true, listens: () => listens, readSockets: () => undefined },
+    0,
+  );
   for (const nowMs of [0, START_WITHIN_MS]) ports.check(planned, [fence], nowMs);
   return ports.dropUnneededFences(planned);
 }
@@ -51,7 +56,7 @@ t.test("a pod's ports are checked once its app has had time to start, rarely, an
     app.checks++;
     return app.listens;
   };
-  const ports = new AppPorts('ns', { listens, readSockets: () => undefined }, 0);
+  const ports = new AppPorts('ns', { isClusterCurrent: () => true, listens, readSockets: () => undefined }, 0);
   const checkAt = (nowMs: number) => [ports.check(planned, [], nowMs), app.checks];
   t.strictSame([checkAt(0), ports.whyUnused(planned.plan)], [[false, 0], undefined]);
   t.strictSame(checkAt(START_WITHIN_MS), [true, 1]);
@@ -66,4 +71,33 @@ t.test("a pod's ports are checked once its app has had time to start, rarely, an
   app.listens = false;
   t.strictSame(checkAt(2 * laterMs), [false, 4], 'an app that restarts keeps its fence');
   t.equal(ports.whyUnused(planned.plan), undefined);
+});
+
+function siblingFences(change: Partial<Pod>, cluster: { isCurrent: boolean }) {
+  const member = { pod: podOf(tempoPod()), namespaceAnnotations: {} };
+  const plan = planPod(member, GATEWAY);
+  const checks = { listens: () => false, readSockets: () => undefined, isClusterCurrent: () => cluster.isCurrent };
+  const ports = new AppPorts('ns', checks, 0);
+  return (nowMs: number, readiness: Partial<Pod> = { ready: true }): number => {
+    const pod = { ...member.pod, labels: {}, ...change, ...readiness };
+    const planned = { ...member, pod, plan, origin: { siblingOf: plan.rings ?? [] } };
+    ports.check(planned, [], nowMs);
+    return ports.dropUnneededFences(planned).fences.length;
+  };
+}
+
+t.test('a sibling that waits for its fence has one until it has been ready for a while', async (t) => {
+  const fencesAt = siblingFences({ awaitsFence: true }, { isCurrent: true });
+  t.strictSame([fencesAt(0, {}), fencesAt(START_WITHIN_MS - 1), fencesAt(START_WITHIN_MS)], [1, 1, 0]);
+  t.equal(siblingFences({}, { isCurrent: true })(0, {}), 0, 'another sibling has none until it listens');
+});
+
+t.test("a waiting sibling's readiness does not count if it comes from before a possible reboot", async (t) => {
+  const cluster = { isCurrent: false };
+  const fencesAt = siblingFences({ awaitsFence: true }, cluster);
+  t.strictSame([fencesAt(0), fencesAt(2 * START_WITHIN_MS)], [1, 1]);
+  cluster.isCurrent = true;
+  t.equal(fencesAt(3 * START_WITHIN_MS), 0);
+  cluster.isCurrent = false;
+  t.equal(fencesAt(4 * START_WITHIN_MS), 0, 'a later outage changes nothing');
 });

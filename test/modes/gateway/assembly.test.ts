@@ -153,3 +153,30 @@ t.test('an annotation lowers the stage at once, and raises it only when that is 
   t.strictSame(await after('observe', 10_000), ['observe', []]);
   matches(t, state.gateway?.pods(), [{ state: 'fenced' }]);
 });
+
+const RELEASE = "the pod's admin API on 127.0.0.1";
+
+t.test('a waiting pod that has opted out is released, until its app has started', async (t) => {
+  const { pod, node, lines } = await startGateway(t);
+  node.setInitContainer({ running: {} });
+  await pod.pass(3_000);
+  t.notOk(node.running.has(RELEASE), 'a fenced pod needs no release');
+  const optedOut = { 'ringfence.dev/fence': 'off' };
+  node.setInitContainer({ running: {} }, optedOut);
+  await pod.pass(3_000);
+  t.strictSame([node.hasRules, node.running.has(RELEASE)], [false, true]);
+  matches(t, lines, including(/letting default\/tempo-ingester-0 start without a fence: it has opted out/));
+  node.setInitContainer({ terminated: { exitCode: 0 } }, optedOut);
+  await pod.pass(1_000);
+  t.notOk(node.running.has(RELEASE));
+});
+
+t.test('a waiting pod that cannot be fenced is released after some attempts', async (t) => {
+  const { pod, node } = await startGateway(t, { isNetnsDirRight: false, installError: new Error('nft failed') });
+  node.isNetnsDirRight = true;
+  node.setInitContainer({ running: {} });
+  await pod.pass(5_000);
+  t.notOk(node.running.has(RELEASE));
+  await pod.pass(5_000);
+  t.ok(node.running.has(RELEASE));
+});

@@ -30,6 +30,7 @@ export class MockNode implements GatewayNode {
   readonly running = new Set<string>();
   hasRules = false;
   isNetnsDirRight = true;
+  installError: Error | undefined;
   removalError: Error | undefined;
   leaseHolder = '';
   adminState: ProcessState | undefined;
@@ -37,6 +38,8 @@ export class MockNode implements GatewayNode {
   readonly #pod: MockPod;
   readonly #member = tempoPod({ status: { podIP: APP_ADDRESS, podIPs: [{ ip: APP_ADDRESS }] } }) as {
     metadata: object;
+    spec: object;
+    status: object;
   };
 
   constructor(pod: MockPod) {
@@ -55,6 +58,17 @@ export class MockNode implements GatewayNode {
   /** Replaces the annotations of the pod. */
   annotate(annotations: Readonly<Record<string, string>>): void {
     this.api.put('pods', { ...this.#member, metadata: { ...this.#member.metadata, annotations } });
+  }
+
+  /** Gives the pod the init container that waits for its fence, in the given state. */
+  setInitContainer(state: object, annotations: Readonly<Record<string, string>> = {}): void {
+    const { metadata, spec, status } = this.#member;
+    const name = 'ringfence-await';
+    this.api.put('pods', {
+      metadata: { ...metadata, annotations },
+      spec: { ...spec, initContainers: [{ name }] },
+      status: { ...status, initContainerStatuses: [{ name, state }] },
+    });
   }
 
   /** Deletes the Pod object without a grace period. The network namespace stays. */
@@ -100,6 +114,7 @@ export class MockNode implements GatewayNode {
   openPod(): PodKernel {
     const setRules = async (hasRules: boolean) => {
       if (!hasRules && this.removalError !== undefined) throw this.removalError;
+      if (hasRules && this.installError !== undefined) throw this.installError;
       this.hasRules = hasRules;
       return NO_CHANGES;
     };
@@ -109,7 +124,7 @@ export class MockNode implements GatewayNode {
       installRules: () => setRules(true),
       installWatchRulesOnly: async () => {},
       removeRules: () => setRules(false),
-      startAdmin: async () => this.#serve("the pod's admin API"),
+      startAdmin: async (_state, { address }) => this.#serve(`the pod's admin API on ${address.address}`),
       close() {},
     };
   }

@@ -52,7 +52,7 @@ function watch(
   } as unknown as FenceState;
   let readings = 0;
   const readSockets = () => ({ tcpListeners: [], udpPorts: [], closed: [], ...sockets(readings++) });
-  const ports = new AppPorts('ns', { listens: () => listens, readSockets }, 0);
+  const ports = new AppPorts('ns', { isClusterCurrent: () => true, listens: () => listens, readSockets }, 0);
   let changes = 0;
   for (let nowMs = 0; nowMs < START_WITHIN_MS + 6 * READ_INTERVAL_MS; nowMs += 1_000)
     if (ports.check(planned, planned.plan.fences.length > 0 ? [fence] : [], nowMs)) changes++;

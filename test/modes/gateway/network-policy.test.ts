@@ -1,6 +1,6 @@
 import t from 'tap';
 import { parseConfig } from '../../../src/inputs/config/load.ts';
-import { fieldsOf } from '../../../src/inputs/kubernetes/pod.ts';
+import { fieldsOf } from '../../../src/inputs/kubernetes/fields.ts';
 import { policiesFor } from '../../../src/modes/gateway/network-policy.ts';
 import { surveyPods } from '../../../src/modes/gateway/survey.ts';
 import { matches } from '../../matches.ts';

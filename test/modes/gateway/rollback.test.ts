@@ -81,6 +81,7 @@ t.test('the GossipRing of such a ring forgets its stage, unlike that of a ring t
     objects: () => objects,
     gateways: () => [],
     gatewayProblems: () => [],
+    webhook: () => undefined,
   });
   t.teardown(() => leader.stop());
   leader.requestRound();

@@ -10,10 +10,10 @@ import {
   acceptSpec,
   appNameOf,
   configuredStagesOf,
-  countMembers,
   type ListedRing,
   labelFactsOf,
   listRings,
+  membersOfRing,
   namingsOf,
   selectedAddresses,
   siblingNodesOf,
@@ -122,8 +122,8 @@ t.test('a node with only siblings is asked, and a sibling counts once it has a f
   const [ring] = listRings([member('a', 'n1'), sibling('n2'), sibling('n3')], []);
   if (ring === undefined) throw new TypeError('there is no ring');
   t.strictSame([ring.nodes, siblingNodesOf(ring)], [['n1'], ['n2', 'n3']]);
-  t.equal(countMembers(ring, []), 1);
-  t.equal(countMembers(ring, [{ name: 'a/on-n1' }, { name: 'a/on-n3:7946' }]), 2);
+  t.equal(membersOfRing(ring, []).length, 1);
+  t.equal(membersOfRing(ring, [{ name: 'a/on-n1' }, { name: 'a/on-n3:7946' }]).length, 2);
 });
 
 t.test('the apps of an umbrella release leave their common ring once all its fences are at observe', async (t) => {

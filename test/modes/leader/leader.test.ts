@@ -63,8 +63,9 @@ function lead(change: Partial<Pod> = {}) {
     isLeader: () => cluster.isLeader,
     pods: () => (cluster.arePodsKnown ? [{ ...known, plan, rings: plan.rings }] : undefined),
     objects: () => (cluster.object === undefined ? [] : [cluster.object]),
-    gateways: () => [{ node: 'n1', address: '192.0.2.1' }],
+    gateways: () => [{ ...known.pod, addresses: ['192.0.2.1'] }],
     gatewayProblems: () => [],
+    webhook: () => undefined,
   });
   leader.requestRound();
   const writesDuring = async (ms: number): Promise<string[]> => {
@@ -231,4 +232,38 @@ t.test('the status counts the pods that would start unfenced, and names a pod th
   const awaiting = lead({ awaitsFence: true });
   await awaiting.writesDuring(ROUND_MS);
   t.equal(awaiting.status()?.startUnfenced, 0);
+});
+
+t.test('a pod that is stuck on the init container is named in the status, and lowers no stage', async (t) => {
+  const { cluster, fence, writesDuring, status } = lead({
+    awaitsFence: true,
+    fenceWait: { state: 'stuck', reason: 'ImagePullBackOff' },
+  });
+  cluster.report = { node: 'n1', rings: [reportedRing([{ ...fence, stage: 'enforce' }])], waiting: [] };
+  await writesDuring(2 * ROUND_MS);
+  t.equal(status()?.waitingPods, undefined, 'a short wait is normal');
+  await writesDuring(4 * ROUND_MS);
+  matches(t, status(), {
+    stage: 'enforce',
+    verdict: 'PodsWaiting',
+    startUnfenced: 0,
+    waitingPods: [{ pod: fence.name, node: 'n1', gateway: 'Running', stuck: 'ImagePullBackOff' }],
+    signals: including({ name: 'coverage', state: 'bad', findings: ['pods_waiting'] }),
+  });
+  t.equal(status()?.step, undefined);
+  t.strictSame(await writesDuring(3 * ROUND_MS), [], 'the status is not rewritten');
+});
+
+t.test('a pod without the init container is named, which is a warning only above observe', async (t) => {
+  const { cluster, fence, writesDuring, status } = lead();
+  const codes = () => status()?.allFindings?.map(({ code }) => code) ?? [];
+  await writesDuring(ROUND_MS);
+  matches(t, status(), { startUnfenced: 1, startUnfencedPods: [fence.name] });
+  t.notOk(codes().includes('start_unfenced'));
+  cluster.report = { node: 'n1', rings: [reportedRing([{ ...fence, stage: 'enforce' }])], waiting: [] };
+  await writesDuring(2 * ROUND_MS);
+  matches(t, status(), {
+    allFindings: including({ code: 'start_unfenced', level: 'warning' }),
+    conditions: including({ type: 'Ready', status: 'True' }),
+  });
 });

@@ -45,6 +45,7 @@ function createCluster() {
       objects: () => objects,
       gateways: () => [],
       gatewayProblems: () => [],
+      webhook: () => undefined,
     });
     leader.requestRound();
     return leader;

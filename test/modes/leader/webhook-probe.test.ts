@@ -23,14 +23,19 @@ function setUp(t: Test, replicas: readonly object[]) {
       if (server.error !== undefined) throw statusError(path, 500, { message: server.error }, undefined, true);
     },
   };
-  const probe = new WebhookProbe({ api, clock, installation: { namespace: 'system', release: 'ours' } });
+  const probe = new WebhookProbe({
+    api,
+    clock,
+    log: { warn() {} },
+    installation: { namespace: 'system', release: 'ours' },
+  });
   probe.start();
   t.teardown(() => probe.stop());
   const nextFindings = async () => {
     await clock.pass(PROBE_INTERVAL_MS);
     return probe.findings();
   };
-  return { server, nextFindings };
+  return { server, probe, nextFindings };
 }
 
 t.test('a webhook that the API server cannot reach is reported until it can', async (t) => {
@@ -55,4 +60,38 @@ t.test('without a webhook, nothing is sent', async (t) => {
   const { server, nextFindings } = setUp(t, []);
   await nextFindings();
   t.strictSame(server.paths, []);
+});
+
+function replica(annotations: Record<string, string>, phase = 'Running') {
+  const prefixed = Object.entries(annotations).map(([key, value]) => [`ringfence.dev/${key}`, value]);
+  const metadata = { uid: 'u', namespace: 'system', name: 'webhook', annotations: Object.fromEntries(prefixed) };
+  return { metadata, status: { phase } };
+}
+
+t.test('an unreachable webhook that only provides the default wait is no problem by itself', async (t) => {
+  for (const injects of ['false', 'true']) {
+    const { server, probe, nextFindings } = setUp(t, [
+      replica({ 'await-gateway': 'auto', 'injects-sidecars': injects }),
+    ]);
+    server.error = failedCall('probe.ringfence.dev');
+    await nextFindings();
+    t.equal((await nextFindings()).length, injects === 'true' ? 1 : 0);
+    t.equal(probe.status()?.state, 'unreachable');
+  }
+});
+
+t.test("the replicas' annotations say whether new pods wait, and which pull secrets they need", async (t) => {
+  const statusWith = async (...replicas: object[]) => {
+    const { probe, nextFindings } = setUp(t, replicas);
+    t.equal(probe.status(), undefined, 'it is unknown at first');
+    await nextFindings();
+    return probe.status();
+  };
+  matches(t, await statusWith(), { state: 'off' });
+  matches(t, await statusWith(replica({ 'await-gateway': 'false' })), { state: 'off' });
+  matches(t, await statusWith(replica({ 'await-gateway': 'true' }, 'Pending')), { state: 'down' });
+  t.strictSame(await statusWith(replica({ 'await-gateway': 'auto', 'pull-secrets': 'a,b' })), {
+    state: 'on',
+    pullSecrets: ['a', 'b'],
+  });
 });

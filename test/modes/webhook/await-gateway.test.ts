@@ -2,27 +2,117 @@
 import t from 'tap';
 import { valueAt } from '../../../src/inputs/config/file/fields.ts';
 import { parseConfig } from '../../../src/inputs/config/load.ts';
-import { awaitGatewayPatch } from '../../../src/modes/webhook/await-gateway.ts';
+import type { RingObject } from '../../../src/inputs/kubernetes/gossip-ring.ts';
+import { type AwaitContext, awaitGatewayPatch } from '../../../src/modes/webhook/await-gateway.ts';
 import { type NewPod, readReview } from '../../../src/modes/webhook/review.ts';
-import { matches } from '../../matches.ts';
+import { including, matches } from '../../matches.ts';
 import { APP, member, reviewOf } from './pods.ts';
 
-const { gateway } = parseConfig('gateway: {}', 'g.yaml', {});
 const CONTAINER = { name: 'ringfence-await', image: 'ringfence:1' };
+const EVICTABLE = 'cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes';
 
-function patchOf(object: unknown, annotations = {}) {
+interface Cluster extends Partial<Pick<AwaitContext, 'mode' | 'gossipRings'>> {
+  readonly settings?: object;
+  readonly imagePullSecrets?: readonly string[];
+}
+
+function patchOf(object: unknown, annotations = {}, cluster: Cluster = {}) {
+  const { mode = 'always', gossipRings = [], settings = {}, imagePullSecrets = [] } = cluster;
   const { pod } = readReview(reviewOf(object)) as { pod: NewPod };
+  const { gateway } = parseConfig(JSON.stringify({ gateway: settings }), 'g.yaml', {});
   return awaitGatewayPatch(
     pod,
-    { uid: 'u', name: 'traces', labels: {}, annotations },
-    { image: 'ringfence:1', unfit: 'deny', gateway },
+    { mode, gossipRings, namespace: { uid: 'u', name: 'traces', labels: {}, annotations } },
+    { image: 'ringfence:1', awaitTimeout: '10m', imagePullSecrets, gateway },
   );
 }
 
 t.test('a member waits before anything else of it starts', async (t) => {
-  matches(t, patchOf(member()), [{ op: 'add', path: '/spec/initContainers', value: [CONTAINER] }]);
+  matches(t, patchOf(member()), including({ op: 'add', path: '/spec/initContainers', value: [CONTAINER] }));
   const withInit = member(undefined, { initContainers: [{ name: 'migrate' }] });
-  matches(t, patchOf(withInit), [{ op: 'add', path: '/spec/initContainers/0', value: CONTAINER }]);
+  matches(t, patchOf(withInit), including({ op: 'add', path: '/spec/initContainers/0', value: CONTAINER }));
+});
+
+t.test("the init container's volume does not stop the Cluster Autoscaler from removing a node", async (t) => {
+  const patch = patchOf(member({ [EVICTABLE]: 'data' }, { volumes: [{ name: 'data' }] }));
+  matches(
+    t,
+    patch,
+    including({ path: '/spec/volumes/1', value: { name: 'ringfence-await', emptyDir: { sizeLimit: '1Mi' } } }),
+  );
+  matches(t, patch, including({ path: /safe-to-evict-local-volumes$/, value: 'data,ringfence-await' }));
+});
+
+const RELEASE = { 'app.kubernetes.io/name': 'mine', 'app.kubernetes.io/instance': 'a' };
+const MEMBER = member(undefined, {}, { ...RELEASE, 'app.kubernetes.io/part-of': 'memberlist' });
+
+function gossipRing(status: object, change: Partial<RingObject> = {}): RingObject {
+  const metadata = { uid: 'u', namespace: 'traces', name: 'a.traces', version: '1', generation: 1, created: '' };
+  const required = { observedGeneration: 1, installation: 'i', conditions: [] };
+  return { ...metadata, spec: {}, status: { ...required, stages: ['observe'], ...status }, ...change };
+}
+
+const waits = (cluster: Cluster, pod: unknown = MEMBER, annotations = {}): boolean =>
+  patchOf(pod, annotations, { mode: 'auto', ...cluster }).length > 0;
+
+t.test('with auto, a pod waits only if its ring filters gossip or is configured to', async (t) => {
+  const inRing = (...given: Parameters<typeof gossipRing>) => waits({ gossipRings: [gossipRing(...given)] });
+  t.equal(waits({}), false, 'a new ring');
+  t.equal(inRing({}), false, 'observe');
+  t.equal(inRing({ stages: ['observe', 'accept'] }), true);
+  t.equal(inRing({ step: { from: 'observe', to: 'accept' } }), true);
+  t.equal(inRing({ goal: 'accept' }), true);
+  t.equal(inRing({}, { spec: { stage: 'auto' }, status: {} }), true, 'a spec that the leader has not seen');
+  t.equal(waits({ settings: { stage: 'auto' } }), true);
+  t.equal(waits({ settings: { stage: 'auto' }, gossipRings: [gossipRing({})] }), true);
+  t.equal(waits({ settings: { stage: 'auto', rings: [{ ring: 'a.traces', stage: 'observe' }] } }), false);
+  t.equal(waits({}, MEMBER, { stage: 'enforce' }), true, "the namespace's annotation");
+});
+
+t.test('with auto, a ring that a user keeps at observe adds nothing', async (t) => {
+  const settings = { stage: 'auto' };
+  t.equal(waits({ settings, gossipRings: [gossipRing({}, { spec: { stage: 'observe' } })] }), false);
+  t.equal(waits({ settings, gossipRings: [gossipRing({ heldAt: 'observe' }, { spec: { stage: 'auto' } })] }), false);
+});
+
+t.test("a GossipRing counts if it is in the pod's namespace, or lists that namespace", async (t) => {
+  const elsewhere = (status: object) => [gossipRing({ stages: ['enforce'], ...status }, { namespace: 'other' })];
+  t.equal(waits({ gossipRings: elsewhere({}) }), false);
+  t.equal(waits({ gossipRings: elsewhere({ namespaces: ['other', 'traces'] }) }), true);
+});
+
+t.test('a ring that is not named as its pods imply is found by its app', async (t) => {
+  const ring = gossipRing({ stages: ['enforce'], namings: { 'traces/a/mine': 'app' } }, { name: 'mine.a.traces' });
+  t.equal(waits({ gossipRings: [ring] }), true);
+});
+
+t.test('a sibling waits like the members of its release', async (t) => {
+  const sibling = (labels: object = {}) =>
+    member(undefined, { containers: [{ name: 'querier' }] }, { ...RELEASE, ...labels });
+  const ringAt = (stage: string, naming = 'release') => [
+    gossipRing({ stages: [stage], namings: { 'traces/a/mine': naming } }),
+  ];
+  const gossipRings = ringAt('enforce');
+  t.equal(waits({ gossipRings }, sibling()), true);
+  t.equal(waits({ gossipRings: ringAt('observe') }, sibling()), false);
+  t.equal(waits({ gossipRings: ringAt('observe'), mode: 'always' }, sibling()), true);
+  t.equal(waits({ gossipRings: ringAt('enforce', 'table') }, sibling()), false, 'the table finds all members');
+  t.equal(waits({ gossipRings }, sibling({ 'app.kubernetes.io/name': 'postgres' })), false, 'another app');
+  t.equal(waits({ gossipRings }, sibling({ 'app.kubernetes.io/component': 'canary' })), false);
+  t.equal(waits({ gossipRings, settings: { selector: 'a=b' } }, sibling()), false, 'a selector has no siblings');
+  const settings = { stage: 'auto' };
+  t.equal(waits({ settings }, sibling({ 'app.kubernetes.io/name': 'cortex' })), true, 'a new release of a known chart');
+  t.equal(waits({ settings }, sibling()), false, 'a release without members');
+});
+
+t.test("with auto, a pod waits only if it has all of the image's pull secrets", async (t) => {
+  const cluster = { settings: { stage: 'auto' }, imagePullSecrets: ['a', 'b'] };
+  const having = (...names: string[]) => member(undefined, { imagePullSecrets: names.map((name) => ({ name })) });
+  t.strictSame(
+    [having(), having('a'), having('b', 'c', 'a')].map((pod) => waits(cluster, pod)),
+    [false, false, true],
+  );
+  t.equal(waits({ ...cluster, mode: 'always' }, having()), true, "with true, the chart's condition decides");
 });
 
 t.test('a pod that no gateway will guard does not wait', async (t) => {
@@ -34,7 +124,10 @@ t.test('a pod that no gateway will guard does not wait', async (t) => {
 });
 
 const addedTo = (spec: object, ...path: readonly string[]): unknown =>
-  valueAt(patchOf(member(undefined, spec)), [0, 'value', 0, ...path]);
+  valueAt(
+    patchOf(member(undefined, spec)).find((one) => one.path === '/spec/initContainers'),
+    ['value', 0, ...path],
+  );
 const limitedTo = (memory: string): object => ({ resources: { limits: { memory } } });
 
 t.test('the container has the amounts of a container with enough memory, but not its devices', async (t) => {
@@ -42,9 +135,9 @@ t.test('the container has the amounts of a container with enough memory, but not
   const app = { ...APP, resources: { requests, limits: { ...limits, 'example.org/gpu': '1' } } };
   t.strictSame(addedTo({ containers: [limitedTo('20Mi'), app] }, 'resources'), { requests, limits });
   t.strictSame(addedTo({}, 'resources'), { requests: {}, limits: {} }, 'a BestEffort pod stays one');
-  const waits = (memory: string): boolean => addedTo({ containers: [{ ...APP, ...limitedTo(memory) }] }) !== undefined;
+  const fits = (memory: string): boolean => addedTo({ containers: [{ ...APP, ...limitedTo(memory) }] }) !== undefined;
   const enough = ['96Mi', '100M', '100000k', '1e9', '1288490188800m', '0'];
-  t.strictSame([...enough, '95Mi', '96M', '64000000', '53687091200m'].filter(waits), enough);
+  t.strictSame([...enough, '95Mi', '96M', '64000000', '53687091200m'].filter(fits), enough);
   t.equal(addedTo(limitedTo('64Mi')), undefined, 'the limit of the whole pod counts too');
 });
 

@@ -1,9 +1,10 @@
 /** `ringfence webhook` as a process, beside an API server whose watch never reports. The real one is in test/kubernetes/rig. */
 import { once } from 'node:events';
-import { copyFileSync } from 'node:fs';
+import { copyFileSync, writeFileSync } from 'node:fs';
 import { type ClientRequest, createServer, type IncomingMessage } from 'node:http';
 import { type RequestOptions, request } from 'node:https';
 import type { Socket } from 'node:net';
+import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import t from 'tap';
 import { BODIES_MAX_BYTES, REVIEW_MAX_BYTES, WEBHOOK_CONNECTIONS_MAX } from '../../../src/modes/webhook/server.ts';
@@ -11,7 +12,7 @@ import { eventually, freePort, ringfence, start } from '../../commands/cli/fence
 import { createAuthority } from '../../lab/certificates.ts';
 import { containing, matches } from '../../matches.ts';
 import { dial } from '../../proxy/sockets.ts';
-import { INJECT, member, reviewOf } from './pods.ts';
+import { INJECT, MEMBER_LABELS, member, reviewOf } from './pods.ts';
 
 const folder = t.testdir();
 const [oldCa, newCa] = [createAuthority(folder, 'old-ca'), createAuthority(folder, 'new-ca')];
@@ -31,7 +32,9 @@ const ARGS = [
   ...['--listen', `127.0.0.1:${port}`, '--admin-address', `127.0.0.1:${adminPort}`],
 ];
 const API = ['--api-server', `http://127.0.0.1:${apiPort}`];
-const webhook = start([...ARGS, ...API]);
+const gatewayConfig = join(folder, 'gateway.yaml');
+writeFileSync(gatewayConfig, 'gateway: { selector: waits }');
+const webhook = start([...ARGS, ...API, '--gateway-config', gatewayConfig, '--await-timeout', '7m']);
 t.teardown(() => {
   webhook.child.kill('SIGKILL');
   api.close().closeAllConnections();
@@ -70,12 +73,22 @@ t.test('it is not ready, and guesses nothing, until it may read namespaces', asy
   t.equal(await admin('/healthz'), '200 ok\n');
   matches(t, await admin('/readyz'), /^503 .*ClusterRole must allow/);
   matches(t, await post(REVIEW), { status: 500, error: /ClusterRole must allow/ });
+  matches(t, await post(REVIEW, { path: '/await-gateway' }), { status: 503, error: /cannot list namespaces/ });
   apiStatus = 200;
   await eventually('ready', async () => (await admin('/readyz')) === '200 ok\n');
   matches(t, await post(reviewOf(member(), { namespace: 'missing' })), {
     status: 500,
     error: /namespace missing does not exist/,
   });
+});
+
+t.test("a stage in the gateways' settings applies without a restart", async (t) => {
+  const review = reviewOf(member(undefined, {}, { ...MEMBER_LABELS, waits: 'yes' }));
+  const patch = async () => atob((await post(review, { path: '/await-gateway/auto' })).response.patch ?? '');
+  t.equal(await patch(), '');
+  writeFileSync(gatewayConfig, 'gateway: { selector: waits, stage: auto }');
+  await logged(/the configuration was reloaded/);
+  matches(t, await patch(), /limit=7m/);
 });
 
 t.test('a label counts before the watch reports it; reviews are logged and counted, dry runs are not', async (t) => {
@@ -90,7 +103,7 @@ t.test('a label counts before the watch reports it; reviews are logged and count
   const metrics = await admin('/metrics');
   for (const outcome of ['ignored', 'injected', 'skipped'])
     matches(t, metrics, containing(`_total{outcome="${outcome}"} 1\n`));
-  matches(t, metrics, containing('ringfence_webhook_failures_total 2\n'));
+  matches(t, metrics, containing('ringfence_webhook_failures_total 3\n'));
 });
 
 t.test('bad requests and bounds', async (t) => {

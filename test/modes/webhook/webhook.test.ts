@@ -39,7 +39,7 @@ async function start(t: Test, gateway?: Policy['gateway']) {
     ...authority.issue('served', ['127.0.0.1']),
     listen: LOOPBACK,
     adminAddress: LOOPBACK,
-    policy: { image: 'ringfence:1', unfit: 'skip', gateway },
+    policy: () => ({ image: 'ringfence:1', unfit: 'skip', gateway, awaitTimeout: '10m', imagePullSecrets: [] }),
     api,
     log: recordingLog(lines),
   });
@@ -109,6 +109,14 @@ t.test('with gateways, the app of a member waits for its fence', async (t) => {
     lines.filter((line) => line.includes('traces/')),
     ['info the app of traces/tempo-* will wait for its fence'],
   );
+});
+
+t.test('with auto, a member of a ring at observe gets nothing', async (t) => {
+  const { listNamespaces, post } = await start(t, parseConfig('gateway: {}', 'g.yaml', {}).gateway);
+  listNamespaces();
+  const path = '/await-gateway/auto';
+  t.strictSame((await post(reviewOf(member()), { path })).response, { uid: 'review-1', allowed: true });
+  matches(t, await post(reviewOf(member({ 'ringfence.dev/stage': 'accept' })), { path }), PATCHED);
 });
 
 t.test('a request that cannot be decided gets an error status, and is counted', async (t) => {

@@ -39,6 +39,15 @@ const SAMPLES: { readonly [Code in FindingCode]: readonly FactsOf<Code>[] } = {
   health_unknown: [unexplained],
   signal_unknown: [unexplained],
   never_met: [{ ring, who: two }],
+  pods_waiting: [
+    [{ pod: 'traces/tempo-3', node: 'n3', gateway: 'Missing' }],
+    [{ pod: 'traces/tempo-3', node: 'n3', gateway: 'Running', stuck: 'ImagePullBackOff' }],
+    ['NotReady', 'NotReady', 'Unschedulable', 'Unresponsive'].map((gateway, i) => ({
+      pod: `traces/tempo-${i}`,
+      node: `n${i}`,
+      gateway,
+    })),
+  ].map((pods) => ({ ring, pods, who: pods.map(({ pod }) => pod) })),
   node_silent: [{ ring, nodes: 1, silence: DETAIL }],
   gossip_past_fence: [
     { ring, advertised: '10.0.0.1:7947', fence: 'port 7946' },
@@ -126,6 +135,11 @@ const SAMPLES: { readonly [Code in FindingCode]: readonly FactsOf<Code>[] } = {
   join_needs_keys: [['10.0.0.2']],
   no_leader: [DETAIL],
   shared_label: [DETAIL],
+  start_unfenced: [undefined, DETAIL].map((newPodsProblem) => ({
+    pods: ['traces/tempo-0'],
+    fix: DETAIL,
+    newPodsProblem,
+  })),
   met_other_ring: ['dev-1 (10.9.0.1)'],
   state_near_limit: [false, true].map((isOver) => ({ size: '16 MiB', isOver, raise: DETAIL })),
   foreign_partition_owners: [{ who: ['dev-1'], keys: unowned.keys }],

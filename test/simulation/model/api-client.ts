@@ -2,7 +2,7 @@
 
 import { type Query, WATCH_SECONDS, type WatchEvent, type WritableApi } from '../../../src/inputs/kubernetes/api.ts';
 import { connectionError, statusError } from '../../../src/inputs/kubernetes/api-error.ts';
-import { fieldsOf } from '../../../src/inputs/kubernetes/pod.ts';
+import { fieldsOf } from '../../../src/inputs/kubernetes/fields.ts';
 import type { ApiObject, ApiServer, Change } from './api-server.ts';
 import { DeletionLog } from './deletion-log.ts';
 import type { ClusterNode } from './node.ts';

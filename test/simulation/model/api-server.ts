@@ -1,7 +1,7 @@
 /** The objects of the Kubernetes API server, with resource versions and watches. It validates no schema and checks no permissions. */
 
 import { isDeepStrictEqual } from 'node:util';
-import { fieldsOf } from '../../../src/inputs/kubernetes/pod.ts';
+import { fieldsOf } from '../../../src/inputs/kubernetes/fields.ts';
 
 export interface ApiObject {
   readonly metadata: {

@@ -4,7 +4,7 @@
  */
 
 import { isDeepStrictEqual } from 'node:util';
-import { fieldsOf } from '../../../src/inputs/kubernetes/pod.ts';
+import { fieldsOf } from '../../../src/inputs/kubernetes/fields.ts';
 import type { ApiServer } from './api-server.ts';
 import type { SimulatedProcess } from './process.ts';
 import { GOSSIP_PORT } from './sandbox.ts';

@@ -1,7 +1,7 @@
 /** The label selectors and field selectors of the Kubernetes API. */
 
 import type { Query } from '../../../src/inputs/kubernetes/api.ts';
-import { fieldsOf } from '../../../src/inputs/kubernetes/pod.ts';
+import { fieldsOf } from '../../../src/inputs/kubernetes/fields.ts';
 
 /** Commas separate the terms, except within parentheses. */
 const TERM = /[^,(]+(\([^)]*\))?/g;

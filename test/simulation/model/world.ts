@@ -1,6 +1,6 @@
 /** A simulated cluster of two nodes, and the loop that runs it. */
 
-import { fieldsOf } from '../../../src/inputs/kubernetes/pod.ts';
+import { fieldsOf } from '../../../src/inputs/kubernetes/fields.ts';
 import { ApiRoute } from './api-client.ts';
 import { ApiServer } from './api-server.ts';
 import { Disk } from './disk.ts';

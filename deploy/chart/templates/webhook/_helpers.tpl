@@ -1,6 +1,6 @@
 {{/* Empty if the webhook has nothing to do. */}}
 {{- define "ringfence.has-webhook" -}}
-{{ if or .Values.webhook.enabled .Values.webhook.awaitGateway }}true{{ end }}
+{{ if or .Values.webhook.enabled (ne (include "ringfence.await-gateway" .) "false") }}true{{ end }}
 {{- end }}
 
 {{- define "ringfence.webhook.name" -}}
@@ -56,10 +56,21 @@ labels: {{- include "ringfence.webhook.labels" . | nindent 2 }}
 {{- range $index, $selector := ternary (list $selectors) $selectors (kindIs "string" $selectors) }}
   {{- if $index }} || {{ end }}({{ if contains "${" $selector }}true{{ else }}{{ include "ringfence.webhook.fits" $selector }}{{ end }})
 {{- end }}
+{{- if not .Values.gateway.selector }} || ({{ include "ringfence.webhook.may-be-sibling" . }}){{ end }}
 {{- end }}
 
 {{/*
-A CEL expression for the pods that may use an image which needs the chart's pull secrets. Before Kubernetes 1.35 every pod may use the node's copy, unless
+A CEL expression for the pods of a Helm release that may gossip under any name: they declare memberlist's port, or select a module as Loki, Tempo,
+Mimir and Cortex do. Matching all pods of all releases would delay each of them while the webhook is unreachable.
+*/}}
+{{- define "ringfence.webhook.may-be-sibling" -}}
+{{ include "ringfence.webhook.fits" "app.kubernetes.io/instance" }} && object.spec.containers.exists(one,
+{{- " " }}has(one.ports) && one.ports.exists(port, port.containerPort == 7946)
+{{- " " }}|| has(one.args) && one.args.exists(arg, arg.startsWith("-target=")))
+{{- end }}
+
+{{/*
+A CEL expression for the pods that may use an image which needs the chart's pull secrets, for awaitGateway=true. Before Kubernetes 1.35 every pod may use the node's copy, unless
 AlwaysPullImages is on. That plugin runs before the webhooks, and leaves no container with a pull policy other than Always.
 */}}
 {{- define "ringfence.webhook.may-pull" -}}

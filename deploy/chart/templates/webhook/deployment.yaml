@@ -1,6 +1,23 @@
 {{- if (include "ringfence.has-webhook" .) }}
 {{- $webhook := .Values.webhook }}
 {{- $hasGateway := include "ringfence.has-gateway" . }}
+{{- $awaitGateway := include "ringfence.await-gateway" . }}
+{{- $isAuto := eq $awaitGateway "auto" }}
+{{- /* The chart installs this webhook without being asked, so it must neither fail `helm install --wait` nor take a gateway's capacity. */}}
+{{- $isOptional := and $isAuto (not $webhook.enabled) }}
+{{- $requests := dict "cpu" "20m" "memory" "96Mi" }}
+{{- $nodeSelector := $webhook.nodeSelector }}
+{{- if $isOptional }}
+  {{- /* A LimitRange may reject requests of 0. */}}
+  {{- if not (lookup "v1" "LimitRange" .Release.Namespace "").items }}{{ $requests = dict "cpu" "0" "memory" "0" }}{{ end }}
+  {{- /* The image may have been built for only one architecture. */}}
+  {{- $nodeSelector = merge (dict) (default dict $nodeSelector) (pick (default dict .Values.nodeSelector) "kubernetes.io/arch") }}
+{{- end }}
+{{- /* The pull secrets that a pod must list in order to wait. */}}
+{{- $pullSecrets := list }}
+{{- if or $isAuto (ge (regexFind "[0-9]+" .Capabilities.KubeVersion.Minor | int) 35) }}
+  {{- range .Values.imagePullSecrets }}{{ $pullSecrets = append $pullSecrets .name }}{{ end }}
+{{- end }}
 apiVersion: apps/v1
 kind: Deployment
 metadata: {{- include "ringfence.webhook.metadata" . | nindent 2 }}
@@ -16,11 +33,17 @@ spec:
       {{- if $hasGateway }}
       annotations:
         checksum/config: {{ include "ringfence.restart-checksum" . }}
+        # The leader gateway reads these, to report which pods would not wait for their fences.
+        ringfence.dev/await-gateway: {{ quote $awaitGateway }}
+        ringfence.dev/injects-sidecars: {{ quote $webhook.enabled }}
+        {{- with $pullSecrets }}
+        ringfence.dev/pull-secrets: {{ join "," . | quote }}
+        {{- end }}
       {{- end }}
     spec:
       serviceAccountName: {{ include "ringfence.webhook.service-account" . }}
       imagePullSecrets: {{- toYaml .Values.imagePullSecrets | nindent 8 }}
-      nodeSelector: {{- toYaml $webhook.nodeSelector | nindent 8 }}
+      nodeSelector: {{- toYaml $nodeSelector | nindent 8 }}
       tolerations: {{- toYaml $webhook.tolerations | nindent 8 }}
       priorityClassName: {{ $webhook.priorityClassName | quote }}
       securityContext:
@@ -58,10 +81,16 @@ spec:
             {{- if $hasGateway }}
             - --gateway-config=/run/ringfence/gateway/ringfence.yaml
             {{- end }}
-          {{- with .Values.extraEnv }}
-          # The gateways' settings, which the webhook reads too, may use these variables.
-          env: {{- toYaml . | nindent 12 }}
-          {{- end }}
+          env:
+            # These are not flags, because a pinned image of an earlier release would reject them.
+            - { name: RINGFENCE_AWAIT_TIMEOUT, value: {{ $webhook.awaitTimeout | default "10m" | quote }} }
+            {{- with $pullSecrets }}
+            - { name: RINGFENCE_IMAGE_PULL_SECRETS, value: {{ join "," . | quote }} }
+            {{- end }}
+            {{- with .Values.extraEnv }}
+            # The gateways' settings, which the webhook reads too, may use these variables.
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
           ports:
             - { name: https, containerPort: {{ $webhook.port }} }
             - { name: admin, containerPort: 9746 }
@@ -69,10 +98,11 @@ spec:
             httpGet: { path: /healthz, port: admin }
             timeoutSeconds: 3
           readinessProbe:
-            httpGet: { path: /readyz, port: admin }
+            {{- /* If an optional webhook cannot reach the API server, the leader reports that. */}}
+            httpGet: { path: {{ ternary "/healthz" "/readyz" $isOptional }}, port: admin }
             periodSeconds: 5
             timeoutSeconds: 3
-          resources: {{- toYaml $webhook.resources | nindent 12 }}
+          resources: {{- mergeOverwrite (dict "requests" $requests) $webhook.resources | toYaml | nindent 12 }}
           securityContext: {{- include "ringfence.no-rights" . | nindent 12 }}
           volumeMounts:
             - { name: tls, mountPath: /run/ringfence/tls, readOnly: true }

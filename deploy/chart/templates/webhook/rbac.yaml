@@ -23,6 +23,12 @@ rules:
   - apiGroups: [""]
     resources: [namespaces]
     verbs: [list, watch]
+  {{- if include "ringfence.has-gateway" . }}
+  # GossipRings show which rings filter gossip, and which Helm releases have members.
+  - apiGroups: [ringfence.dev]
+    resources: [gossiprings]
+    verbs: [list, watch]
+  {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

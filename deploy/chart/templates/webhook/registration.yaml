@@ -74,7 +74,8 @@ webhooks:
         expression: {{ quote $isAnnotated }}
       {{- end }}
   {{- end }}
-  {{- if $webhook.awaitGateway }}
+  {{- $awaitGateway := include "ringfence.await-gateway" . }}
+  {{- if ne $awaitGateway "false" }}
   {{- if not (include "ringfence.has-gateway" .) }}
   {{- fail "webhook.awaitGateway needs gateways, but gateway.enabled is false" }}
   {{- end }}
@@ -85,7 +86,7 @@ webhooks:
     failurePolicy: Ignore
     timeoutSeconds: 3
     clientConfig:
-      service: { name: {{ $name }}, namespace: {{ .Release.Namespace | quote }}, path: /await-gateway }
+      service: { name: {{ $name }}, namespace: {{ .Release.Namespace | quote }}, path: /await-gateway{{ if eq $awaitGateway "auto" }}/auto{{ end }} }
       {{- with $bundle }}
       caBundle: {{ b64enc . }}
       {{- end }}
@@ -104,8 +105,8 @@ webhooks:
     matchConditions:
       - name: may-be-member
         expression: {{ include "ringfence.webhook.may-be-member" . | quote }}
-      {{- if .Values.imagePullSecrets }}
-      # A pod that cannot pull the init container's image would never start.
+      {{- if and .Values.imagePullSecrets (eq $awaitGateway "true") }}
+      # A pod that cannot pull the init container's image would never start. With `auto`, the webhook applies a stricter rule.
       - name: may-pull
         expression: {{ include "ringfence.webhook.may-pull" . | quote }}
       {{- end }}

@@ -15,6 +15,18 @@ export function addWebhookCommand(program: Command, finish: (code: Promise<numbe
     .option(
       '--gateway-config <file>',
       "the gateways' configuration, so that the webhook knows which pods a gateway already protects",
+    )
+    // The chart sets the environment variables, because the image of an earlier release would reject the flags.
+    .addOption(
+      new Option('--await-timeout <duration>', "how long a pod's first start waits for the gateway")
+        .env('RINGFENCE_AWAIT_TIMEOUT')
+        .default('10m'),
+    )
+    .addOption(
+      new Option(
+        '--image-pull-secrets <names>',
+        'the Secrets that a pod needs to pull the image, separated by commas',
+      ).env('RINGFENCE_IMAGE_PULL_SECRETS'),
     );
   addSidecarFlags(command, 'skip')
     .addOption(

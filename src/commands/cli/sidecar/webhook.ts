@@ -9,12 +9,13 @@ import { createLog, type Log, type LogOptions } from '../../../control/telemetry
 import { formatEndpoint } from '../../../core/protocol/address.ts';
 import { api as apiSchema } from '../../../inputs/config/pods-schema.ts';
 import { FileError } from '../../../inputs/config/secrets/watched-files.ts';
-import { parseEndpoint } from '../../../inputs/config/units.ts';
+import { parseDuration, parseEndpoint } from '../../../inputs/config/units.ts';
 import { type ApiSettings, createApi, settingsInPod } from '../../../inputs/kubernetes/api.ts';
+import { watchConfig } from '../../../modes/run/reload.ts';
 import { startWebhook, type Webhook, type WebhookOptions } from '../../../modes/webhook/webhook.ts';
 import type { Endpoint } from '../../../proxy/contract.ts';
 import { AdminStartError } from '../../../report/admin/server.ts';
-import { readGatewayFile } from '../config.ts';
+import { expectGateway, readConfigWithText } from '../config.ts';
 import { watchCrashes } from '../run.ts';
 import type { SidecarFlags } from './flags.ts';
 
@@ -25,6 +26,8 @@ export interface WebhookFlags extends SidecarFlags {
   readonly adminAddress: string;
   readonly apiServer?: string;
   readonly gatewayConfig?: string;
+  readonly awaitTimeout: string;
+  readonly imagePullSecrets?: string;
   readonly logLevel: LogOptions['level'];
   readonly logFormat: LogOptions['format'];
 }
@@ -37,25 +40,48 @@ const DRAIN_MS = 5_000;
 
 /** Resolves with the exit code. Rejects with a CliError if startup fails. */
 export async function runWebhook({ logLevel, logFormat, ...flags }: WebhookFlags): Promise<number> {
-  const { certFile, keyFile, listen, adminAddress, apiServer, gatewayConfig, ...sidecar } = flags;
+  const { certFile, keyFile, listen, adminAddress, apiServer, gatewayConfig, imagePullSecrets, ...sidecar } = flags;
+  // The timeout becomes part of a shell script.
+  if (parseDuration(flags.awaitTimeout) === undefined)
+    throw new CliError(EXIT.usage, ['ringfence: --await-timeout must be a duration such as 90s or 10m']);
   const options = {
     certFile,
     keyFile,
     listen: endpointOf('--listen', listen),
     adminAddress: endpointOf('--admin-address', adminAddress),
     api: createApi(apiSettingsOf(apiServer), SYSTEM_CLOCK),
-    policy: { ...sidecar, gateway: gatewayConfig === undefined ? undefined : readGatewayFile(gatewayConfig) },
+  };
+  const gatewayFile =
+    gatewayConfig === undefined ? undefined : { file: gatewayConfig, ...readConfigWithText(gatewayConfig) };
+  let policy: ReturnType<WebhookOptions['policy']> = {
+    ...sidecar,
+    imagePullSecrets: imagePullSecrets ? imagePullSecrets.split(',') : [],
+    gateway: gatewayFile && expectGateway(gatewayFile.file, gatewayFile.config),
   };
   const log = createLog({ level: logLevel, format: logFormat, clock: SYSTEM_CLOCK, ownLabel: () => undefined });
   const crashed = watchCrashes(log);
   const signals = takeSignals();
+  // The configured stages decide which pods wait, and the chart changes them without restarting any pod.
+  const reload =
+    gatewayFile &&
+    (await watchConfig({
+      ...gatewayFile,
+      log,
+      clock: SYSTEM_CLOCK,
+      async apply(next) {
+        policy = { ...policy, gateway: expectGateway(gatewayFile.file, next) };
+        return undefined;
+      },
+    }));
   try {
-    const webhook = await open({ ...options, log });
+    const webhook = await open({ ...options, policy: () => policy, log });
+    reload?.start();
     limitHeapGrowth();
     const fields = { version: VERSION, admin: formatEndpoint(webhook.adminAddress), ...sidecar };
     log.info(fields, `ringfence webhook is listening on https://${formatEndpoint(webhook.address)}/inject`);
     return await Promise.race([untilSignalled(webhook, signals, log), crashed]);
   } finally {
+    reload?.stop();
     log.close();
   }
 }

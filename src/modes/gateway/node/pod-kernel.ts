@@ -33,7 +33,7 @@ export interface PodKernel {
    */
   installWatchRulesOnly(fences: readonly FencePorts[]): Promise<void>;
   removeRules(owner: Pick<FencePorts, 'fence'>, options?: { readonly needsTable: boolean }): Promise<InterceptResult>;
-  /** Serves the admin API at the pod's addresses. */
+  /** Serves the admin API in the pod. */
   startAdmin(state: ProcessState, options: AdminOptions): Promise<AdminServer>;
   /** Releases the namespace. All sockets in it must already be closed. */
   close(): void;
@@ -55,7 +55,7 @@ export function openPodKernel(calls: Syscalls, file: string): PodKernel {
     installWatchRulesOnly: (fences) => changeRules((place) => leaveOnlyWatch(fences, place)),
     removeRules: (owner, options) => changeRules((place) => removeRules([owner], place, options)),
     startAdmin: async (state, options) =>
-      startAdmin(state, { ...options, socket: network.bindStream(options.address.port) }),
+      startAdmin(state, { ...options, socket: network.bindStream(options.address.port, options.address.address) }),
     close: network.close,
   };
 }

@@ -1,7 +1,7 @@
 /** Determines how to identify the members of each ring in the input: by a headless Service, or by label selectors. */
 import { parse } from 'yaml';
 import { valueAt } from '../../../inputs/config/file/fields.ts';
-import { fieldsOf, listOf, textOf, textsOf } from '../../../inputs/kubernetes/pod.ts';
+import { fieldsOf, listOf, textOf, textsOf } from '../../../inputs/kubernetes/fields.ts';
 import type { Membership } from '../../gateway/membership.ts';
 import type { ManifestFields } from '../changes.ts';
 import { serviceDnsName } from '../configuration.ts';

@@ -1,7 +1,7 @@
 /** Finds the Kubernetes objects in parsed documents, and the pods that they describe. */
 import { valueAt } from '../../../inputs/config/file/fields.ts';
 import type { Path } from '../../../inputs/config/problem.ts';
-import { fieldsOf, listOf, textOf } from '../../../inputs/kubernetes/pod.ts';
+import { fieldsOf, listOf, textOf } from '../../../inputs/kubernetes/fields.ts';
 import type { ManifestFields } from '../changes.ts';
 
 export interface KubernetesObject {

@@ -1,7 +1,7 @@
 /** The Role and RoleBinding that let a sidecar watch pods, which it must do if its allowlist uses `admit.pods`. */
 
 import { valueAt } from '../../../inputs/config/file/fields.ts';
-import { textOf } from '../../../inputs/kubernetes/pod.ts';
+import { textOf } from '../../../inputs/kubernetes/fields.ts';
 import { RELEASE_LABEL } from '../../gateway/known-apps.ts';
 import { type ManifestFields, withValue } from '../changes.ts';
 import { annotationOf, RECORD_ANNOTATION } from '../pod-parts.ts';

@@ -6,14 +6,8 @@
 import { STAGES } from '../../../core/policy/stage.ts';
 import { shellWord } from '../../../core/protocol/codec/text.ts';
 import { valueAt } from '../../../inputs/config/file/fields.ts';
-import {
-  ANNOTATION_PREFIX,
-  fieldsOf,
-  listOf,
-  readAnnotations,
-  textOf,
-  textsOf,
-} from '../../../inputs/kubernetes/pod.ts';
+import { fieldsOf, listOf, textOf, textsOf } from '../../../inputs/kubernetes/fields.ts';
+import { ANNOTATION_PREFIX, readAnnotations } from '../../../inputs/kubernetes/pod.ts';
 import { knownAppOf, releaseAppKeyOf } from '../../gateway/known-apps.ts';
 import type { FencedRing } from '../configuration.ts';
 import type { Patched } from '../inject.ts';

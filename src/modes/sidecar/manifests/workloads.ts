@@ -5,8 +5,9 @@
 
 import { valueAt } from '../../../inputs/config/file/fields.ts';
 import type { Path } from '../../../inputs/config/problem.ts';
+import { textsOf } from '../../../inputs/kubernetes/fields.ts';
 import { readMeshSettings } from '../../../inputs/kubernetes/mesh.ts';
-import { readAnnotations, textsOf } from '../../../inputs/kubernetes/pod.ts';
+import { readAnnotations } from '../../../inputs/kubernetes/pod.ts';
 import { hasMemberLabel, RELEASE_LABEL } from '../../gateway/known-apps.ts';
 import { POD_SECURITY_LABEL } from '../obstacles.ts';
 import { recordOf, withoutSidecar } from '../pod-parts.ts';

@@ -69,6 +69,8 @@ export interface StepOverCluster extends RingStep {
   readonly elsewhere: readonly { readonly key: string; readonly cuts: boolean; readonly text: string }[];
   /** The ring's GossipRing, if no target stage has been configured or set manually. */
   readonly withoutTarget: ClusterRing['object'];
+  /** Sentences that a user should read before the ring starts to filter gossip. They block no stage change. */
+  readonly caution?: string | undefined;
 }
 
 /**
@@ -80,20 +82,23 @@ export function stepOverCluster(
   gateway: GatewayState | undefined,
 ): StepOverCluster | undefined {
   if (next === undefined) return undefined;
-  const { next: all, silentNodes = [], object, goal } = clusterRings(gateway).find((ring) => ring.id === id) ?? {};
+  const ring = clusterRings(gateway).find((one) => one.id === id);
+  const { next: all, silentNodes = [], object, goal } = ring ?? {};
+  // Above `observe`, the finding `start_unfenced` says the same.
+  const caution = next.to === 'accept' ? ring?.newPodsProblem : undefined;
   const withoutTarget = goal === undefined ? object : undefined;
   // Waiting does not help while a node is unresponsive, so no wait time is shown.
   const waitMs = silentNodes.length > 0 ? undefined : next.waitMs;
   const isWorse =
     all !== undefined && all.readiness !== 'safe' && next.readiness !== 'unsafe' && all.readiness !== next.readiness;
-  if (!isWorse || all.stage !== next.to) return { ...next, waitMs, elsewhere: [], withoutTarget };
+  if (!isWorse || all.stage !== next.to) return { ...next, waitMs, elsewhere: [], withoutTarget, caution };
   const here = new Set(next.against.map(({ objection }) => objectionKey(objection)));
   const elsewhere = (all.against.length === 0 ? [UNCONFIRMED] : all.against)
     .map((text, i) => ({ ...(all.objections?.[i] ?? { key: withoutFigures(text), cuts: false }), text }))
     .filter(({ key, cuts }) => cuts || !here.has(key))
     .sort((a, b) => Number(b.cuts) - Number(a.cuts));
   const againstTotal = Math.max(all.againstTotal, next.againstTotal + elsewhere.length);
-  return { ...next, readiness: all.readiness, waitMs: undefined, againstTotal, elsewhere, withoutTarget };
+  return { ...next, readiness: all.readiness, waitMs: undefined, againstTotal, elsewhere, withoutTarget, caution };
 }
 
 /** Returns this node's rings, plus the rings that exist only on other nodes. */

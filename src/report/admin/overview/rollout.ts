@@ -16,7 +16,7 @@ import { ringKeyOf } from '../../../inputs/config/resolve.ts';
 import { isLoopback } from '../../../proxy/addresses.ts';
 import type { Endpoint } from '../../../proxy/contract.ts';
 import type { RingReading } from '../../findings/reading.ts';
-import { andList, asSentence, nameList, shortName } from '../../findings/words.ts';
+import { andList, asSentence, nameList, sentences, shortName } from '../../findings/words.ts';
 import { DEFAULT_ADMIN, time } from '../http.ts';
 import type { StepOverCluster } from './cluster.ts';
 import type { Advice, Ladder, NextStep, Obstacle, Rung } from './model.ts';
@@ -107,7 +107,7 @@ function stepAdvice(stage: Stage, { to, readiness: kind, against, againstTotal, 
 }
 
 function nextOf(ring: RingReading, step: StepOverCluster, target: CommandTarget): NextStep {
-  const { to, against, againstTotal, marksNote, notes, auto } = step;
+  const { to, against, againstTotal, marksNote, notes, auto, caution = '' } = step;
   const { flags, ...whom } = whomToAsk(ring, to, target);
   const admin = localEndpoint(target.admin);
   const url = `http://${formatEndpoint(admin)}`;
@@ -140,23 +140,20 @@ function nextOf(ring: RingReading, step: StepOverCluster, target: CommandTarget)
     notes: [marksNote ?? [], notes].flat().slice(0, ROWS_MAX),
     auto,
     ...(step.waitMs !== undefined && { wait: waitText(step.waitMs) }),
-    lead: leadOf(step, target.isGateway, isFleet, admin),
+    lead: sentences(caution, leadOf(step, target.isGateway, isFleet, admin)),
     command: words.map(shellWord).join(' '),
-    ...(step.withoutTarget !== undefined && { viaGossipRing: viaGossipRing(step.withoutTarget) }),
+    ...(step.withoutTarget !== undefined && { viaGossipRing: viaGossipRing(step.withoutTarget, caution) }),
     request: { stage: to, ...whom },
   };
 }
 
 /** The same command as in docs/install/kubernetes.md. */
-function viaGossipRing({
-  namespace,
-  name,
-}: {
-  readonly namespace: string;
-  readonly name: string;
-}): Pick<NextStep, 'lead' | 'command'> {
+function viaGossipRing(
+  { namespace, name }: { readonly namespace: string; readonly name: string },
+  caution: string,
+): Pick<NextStep, 'lead' | 'command'> {
   return {
-    lead: 'To advance to enforce, one safe step at a time, run:',
+    lead: sentences(caution, 'To advance to enforce, one safe step at a time, run:'),
     command: `kubectl patch gossipring -n ${shellWord(namespace)} ${shellWord(name)} --type=merge -p '{"spec": {"stage": "enforce"}}'`,
   };
 }

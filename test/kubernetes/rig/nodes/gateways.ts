@@ -12,6 +12,10 @@ import { FENCED, isOfRing, memberPods, type Ring } from './rings.ts';
 
 const ROOT = join(import.meta.dirname, '..', '..', '..', '..');
 const WAIT = ['--wait', `--timeout=${PATIENCE_MS / 1_000}s`];
+/** The arguments of kubectl that select the gateways. */
+export const GATEWAY_PODS = ['-n', 'ringfence', '-l', 'app.kubernetes.io/name=ringfence'];
+/** For tests of apps that start before their fences. */
+export const WITHOUT_WAIT = 'webhook.awaitGateway=false';
 
 /** Lets a ring climb in a minute. */
 export const QUICK_CLIMB = [
@@ -78,8 +82,7 @@ export async function upgrade(
 
 /** A kubelet renews a pod's files at once when the pod changes, and otherwise within 90 s. */
 export async function hurryValues(cluster: Cluster): Promise<void> {
-  const ours = ['-n', 'ringfence', '-l', 'app.kubernetes.io/name=ringfence'];
-  await cluster.run('kubectl', 'annotate', 'pods', ...ours, '--overwrite', `hurried=${Date.now()}`);
+  await cluster.run('kubectl', 'annotate', 'pods', ...GATEWAY_PODS, '--overwrite', `hurried=${Date.now()}`);
 }
 
 export function imageValues(image: string): readonly string[] {
@@ -97,7 +100,7 @@ export const set = (values: readonly string[]): readonly string[] => values.flat
 export async function untilReplaced(cluster: Cluster): Promise<void> {
   await cluster.run('kubectl', 'rollout', 'status', '-n', 'ringfence', 'ds/ringfence', WAIT[1] as string);
   await waitUntil('one gateway is left on each node', async () => {
-    const pods = (await cluster.run('kubectl', 'get', 'pods', '-n', 'ringfence', '-o', 'name')).trim().split('\n');
+    const pods = (await cluster.run('kubectl', 'get', 'pods', ...GATEWAY_PODS, '-o', 'name')).trim().split('\n');
     return pods.length === NODES.length ? [] : pods;
   });
 }
@@ -122,8 +125,7 @@ export async function metricsPages(cluster: Cluster): Promise<readonly string[]>
 
 /** What the running gateways have logged. */
 export async function logLines(cluster: Cluster): Promise<readonly ({ time: string } & Record<string, unknown>)[]> {
-  const ours = ['-n', 'ringfence', '-l', 'app.kubernetes.io/name=ringfence'];
-  const text = await cluster.run('kubectl', 'logs', ...ours, '--tail=-1');
+  const text = await cluster.run('kubectl', 'logs', ...GATEWAY_PODS, '--tail=-1');
   return text.split('\n').flatMap((line) => (line.startsWith('{') ? JSON.parse(line) : []));
 }
 

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { RELEASED } from '../../../lab/dist.ts';
 import { requireNodes } from '../../../lab/tools.ts';
+import { matches } from '../../../matches.ts';
 import type { KubernetesObject } from '../tools.ts';
 import { type Cluster, NODES, type Pod, sleep, startCluster, waitUntil } from './cluster.ts';
 import * as gateways from './gateways.ts';
@@ -31,6 +32,7 @@ t.test('two fenced rings and two control rings on real nodes', { skip }, async (
     inTurn(t, {
       install: (t) => install(t, cluster, today),
       'climb to enforce': (t) => climb(t, cluster),
+      'pods that never gossip': (t) => startWithoutGossip(t, cluster),
       'recycled addresses': (t) => recycleAddresses(t, cluster),
       'joins through a ClusterIP': (t) => joinThroughClusterIps(t, cluster),
       uninstall: (t) => uninstall(t, cluster),
@@ -84,6 +86,34 @@ function climb(t: Test, cluster: Cluster): Promise<unknown> {
     for (const ring of rings.FENCED) await objects.waitFor(cluster, ring, 'condition=Ready');
     const stages = (await gateways.fences(cluster)).map(({ stage }) => stage);
     t.strictSame(stages, Array(SIZE * rings.FENCED.length).fill('enforce'), 'Ready means that every fence is there');
+  });
+}
+
+/** By default, new pods of a filtering ring wait. The gateway must end the wait of those that turn out not to gossip. */
+async function startWithoutGossip(t: Test, cluster: Cluster): Promise<void> {
+  const kubectl = (...args: readonly string[]) => cluster.run('kubectl', '-n', rings.NAMESPACE, ...args);
+  const cache = { name: 'cache', image: 'localhost/pause:1', ports: [{ containerPort: 7946 }] };
+  const podOf = (name: string, labels: object, spec: object) => ({
+    apiVersion: 'v1',
+    kind: 'Pod',
+    metadata: { name, namespace: rings.NAMESPACE, labels },
+    spec: { ...spec, terminationGracePeriodSeconds: 0 },
+  });
+  const release = { 'app.kubernetes.io/instance': 'dskit' };
+  await scene(t, cluster, { size: SIZE }, async () => {
+    await cluster.apply([podOf('sibling', release, { containers: [cache] })]);
+    const {
+      initContainers = [],
+      containers,
+      volumes,
+    } = JSON.parse(await kubectl('get', 'pod/sibling', '-o=json')).spec;
+    t.equal(initContainers[0]?.name, 'ringfence-await', 'a sibling gets the init container');
+    // `kubectl debug --copy-to` makes such a copy, which no selector matches.
+    await cluster.apply([podOf('copy', {}, { initContainers, containers, volumes })]);
+    await kubectl('wait', '--for=condition=Ready', 'pod/sibling', 'pod/copy', '--timeout=120s');
+    for (const pod of ['sibling', 'copy'])
+      matches(t, await kubectl('logs', pod, '-c', 'ringfence-await'), /^Waiting up to 10m .*\n$/, `${pod} is released`);
+    await kubectl('delete', 'pod/sibling', 'pod/copy');
   });
 }
 
@@ -223,7 +253,7 @@ async function changeVersion(t: Test, cluster: Cluster, version: gateways.Versio
   });
 
   const images = 'jsonpath={.items[*].spec.containers[0].image}';
-  const running = (await cluster.run('kubectl', 'get', 'pods', '-n', 'ringfence', '-o', images)).split(' ');
+  const running = (await cluster.run('kubectl', 'get', 'pods', ...gateways.GATEWAY_PODS, '-o', images)).split(' ');
   t.strictSame(
     running,
     NODES.map(() => version.image),

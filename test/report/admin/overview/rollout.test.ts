@@ -41,3 +41,11 @@ t.test('the GossipRing is not suggested if the stage is set elsewhere, or if the
   t.equal((await nextStepOf({ ...RING, goal: 'observe (gateway.stage)' })).viaGossipRing, undefined);
   t.equal((await nextStepOf({ ...RING, object: undefined })).viaGossipRing, undefined);
 });
+
+t.test('if new pods would not wait for their fences, the suggestion to advance says so first', async (t) => {
+  const newPodsProblem = 'New pods do not wait.';
+  const [plain, next] = [await nextStepOf(RING), await nextStepOf({ ...RING, newPodsProblem })];
+  t.equal(next.lead, `${newPodsProblem} ${plain.lead}`);
+  t.equal(next.viaGossipRing?.lead, `${newPodsProblem} ${plain.viaGossipRing?.lead}`);
+  t.strictSame(next.against, plain.against, 'it blocks nothing');
+});

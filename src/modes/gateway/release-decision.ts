@@ -1,0 +1,87 @@
+/**
+ * Decides which waiting pods the gateway releases, so that their apps start without a fence. A pod that gets a fence
+ * needs no release, because the fence's admin API ends the wait. No I/O.
+ */
+
+import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
+import type { Pod } from '../../inputs/kubernetes/pod.ts';
+import { appIdOf } from './known-apps.ts';
+import { isMemberByLabels, siblingAppOf } from './may-wait.ts';
+import type { ClusterSnapshot } from './pod-file.ts';
+import { isSelected } from './selection.ts';
+
+/** The CNI result that shows who owns an address is written shortly after the network namespace gets that address. */
+const SKIPPED_DELAY_MS = 1_000;
+/** How long a pod must stay a non-member. A sibling becomes a member when the first member of its release appears. */
+export const NON_MEMBER_DELAY_MS = 3_000;
+/** The time that a gateway of another installation gets to fence a pod that may be its own. */
+export const OTHER_INSTALLATION_DELAY_MS = 15_000;
+
+/** The gateway's progress with a local pod that is or may be a member. */
+export interface FenceProgress {
+  readonly pod: Pod;
+  /** The path of the pod's network namespace. Undefined until one is found. */
+  readonly file: string | undefined;
+  /** `none` means that the pod gets no fence, and `failing` that several attempts to fence it have failed. */
+  readonly state: 'fenced' | 'opening' | 'failing' | 'none';
+  /** Why the pod has no fence. The text is printed after the pod's name. */
+  readonly why: string;
+}
+
+export interface ReleaseFacts {
+  readonly node: string;
+  readonly settings: Pick<GatewayFile, 'selector'>;
+  readonly snapshot: Pick<ClusterSnapshot, 'pods' | 'otherGateways'>;
+  readonly isClusterCurrent: boolean;
+  readonly progress: readonly FenceProgress[];
+  /** All pods of this node. This watch may be ahead of `snapshot`, or behind it. */
+  readonly nodePods: readonly Pod[];
+}
+
+export interface Release extends Omit<FenceProgress, 'state'> {
+  /** The pod is released once this decision has been the same for this long. */
+  readonly delayMs: number;
+}
+
+export function decideReleases(facts: ReleaseFacts): readonly Release[] {
+  const unfenced = facts.progress.filter(({ state }) => state === 'none' || state === 'failing');
+  const ofPlanned = unfenced
+    .filter(({ pod }) => mayRelease(pod, facts))
+    .map(({ pod, file, why }) => ({ pod, file, why, delayMs: SKIPPED_DELAY_MS }));
+  const ofOthers = nonMembers(facts).map((pod) => ({
+    pod,
+    file: undefined,
+    why: 'is not a member of a ring',
+    delayMs: NON_MEMBER_DELAY_MS,
+  }));
+  const hasOtherInstallation = facts.snapshot.otherGateways?.ofOtherInstallation !== undefined;
+  return [...ofPlanned, ...ofOthers].map((release) =>
+    hasOtherInstallation && !isSelected(release.pod, facts.settings)
+      ? { ...release, delayMs: OTHER_INSTALLATION_DELAY_MS }
+      : release,
+  );
+}
+
+function mayRelease(pod: Pod, { isClusterCurrent }: ReleaseFacts): boolean {
+  if (!pod.awaitsFence || pod.finished || pod.leaving || pod.hostNetwork) return false;
+  // Without the API server, the gateway does not learn that the init container is running again after a reboot.
+  return pod.fenceWait !== undefined || !isClusterCurrent;
+}
+
+function nonMembers(facts: ReleaseFacts): readonly Pod[] {
+  const { node, snapshot, progress, nodePods } = facts;
+  const planned = new Set(progress.map(({ pod }) => pod.uid));
+  const isCandidate = (pod: Pod): boolean => pod.node === node && !planned.has(pod.uid) && mayRelease(pod, facts);
+  const listed = snapshot.pods.filter(isCandidate);
+  const unlisted = nodePods.filter(isCandidate).filter(({ uid }) => snapshot.pods.every((pod) => pod.uid !== uid));
+  return [...listed, ...unlisted.filter((pod) => !willBeListed(pod, facts))];
+}
+
+/** Whether the gateway's watches of the members have yet to deliver the pod. */
+function willBeListed(pod: Pod, { settings, snapshot }: ReleaseFacts): boolean {
+  if (isMemberByLabels(pod, settings)) return true;
+  const app = siblingAppOf(pod, settings);
+  return (
+    app !== undefined && snapshot.pods.some((other) => appIdOf(other) === app && isMemberByLabels(other, settings))
+  );
+}
