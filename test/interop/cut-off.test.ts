@@ -57,8 +57,8 @@ async function podWithoutFence(t: Test, label: string, stage: string) {
     [...hosts, foreign].map((host) => startKv(lab, host, { family: 'ipv4', label, skipCheck: false })),
   );
   // This gateway has no leader to tell it of other apps' labels, so each app must show its own by a join.
-  if (label !== '') await apps[0]?.command(`join ${b.ipv4}:7946`);
-  for (const app of apps.slice(1)) await app.command(`join ${a.ipv4}:7946`);
+  const joins = label === '' ? [] : [await apps[0]?.command(`join ${b.ipv4}:7946`)];
+  for (const app of apps.slice(1)) joins.push(await app.command(`join ${a.ipv4}:7946`));
   matches(
     t,
     await verdictOf(t, gateway),
@@ -69,7 +69,8 @@ async function podWithoutFence(t: Test, label: string, stage: string) {
   for (const { name } of await fences()) await gateway.post('/api/v1/stage', { fence: name, stage, force: true });
   await eventually('the join is made up for', BOUND_MS, async () => {
     const views = await Promise.all(apps.map(async (app) => (await app.members()).toSorted().join('')));
-    return views.join() === 'abc,abc,abc,foreign' ? undefined : views.join();
+    if (views.join() === 'abc,abc,abc,foreign') return undefined;
+    return [views.join(), `joins: ${JSON.stringify(joins)}`, ...gateway.process().lines()].join('\n');
   });
   await verdictOf(t, gateway, false);
 }
