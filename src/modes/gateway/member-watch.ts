@@ -24,6 +24,7 @@ import {
   knownAppOf,
   MEMBER_LABEL,
   RELEASE_LABEL,
+  UNWATCHED_COMPONENT,
 } from './known-apps.ts';
 
 type Scope = Pick<GatewayFile, 'selector' | 'namespaces'>;
@@ -41,7 +42,7 @@ const WITHOUT_MEMBER_LABEL = `${MEMBER_LABEL.key}!=${MEMBER_LABEL.value}`;
  * canary, which has a pod on every node and never gossips.
  */
 const byNames = (names: readonly string[]) =>
-  `${APP_NAME_LABEL} in (${names}),${COMPONENT_LABEL}!=canary,${WITHOUT_MEMBER_LABEL}`;
+  `${APP_NAME_LABEL} in (${names}),${COMPONENT_LABEL}!=${UNWATCHED_COMPONENT},${WITHOUT_MEMBER_LABEL}`;
 const byReleases = (releases: readonly string[]) =>
   `${RELEASE_LABEL} in (${releases}),!${APP_NAME_LABEL},${WITHOUT_MEMBER_LABEL}`;
 

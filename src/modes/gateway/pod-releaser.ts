@@ -53,9 +53,11 @@ export class PodReleaser {
   start(): void {
     this.#options.nodePods.start();
     this.#cancel = every(this.#options.clock, TICK_MS, () => {
-      this.#tick ??= this.#reconcile().finally(() => {
-        this.#tick = undefined;
-      });
+      this.#tick ??= this.#reconcile()
+        .catch(({ message }: Error) => this.#options.log.warn({}, oneLine(`cannot release waiting pods: ${message}`)))
+        .finally(() => {
+          this.#tick = undefined;
+        });
     });
   }
 
