@@ -14,8 +14,8 @@ import { type Contact, contactOf } from '../../core/gossip/open-joins.ts';
 import { isUnexpectedLabel } from '../../core/policy/learned-label.ts';
 import { escapeBytes } from '../../core/protocol/codec/text.ts';
 import { appSeals } from '../../proxy/app.ts';
-import { createLabelTrial, type TryLabels } from '../identity/app-label.ts';
-import { respondsToLabel } from '../probe/ping.ts';
+import { LabelTrials } from '../identity/app-label.ts';
+import { type LabelResponse, pingWithLabel } from '../probe/ping.ts';
 import { type ConnectionParts, keyringInUse, sendToApp } from './app-connection.ts';
 import type { FenceParts, LabelVerifier } from './parts.ts';
 import { applyRules, policyOf } from './rules.ts';
@@ -31,15 +31,20 @@ type Parts = ConnectionParts & Pick<FenceParts, 'ring' | 'log' | 'rules' | 'path
 
 export class AppLabelWatch implements LabelVerifier {
   readonly #parts: Parts;
-  readonly #tryLabels: TryLabels;
+  readonly #trials: LabelTrials;
 
   constructor(parts: Parts) {
     this.#parts = parts;
-    this.#tryLabels = createLabelTrial({
+    this.#trials = new LabelTrials({
       clock: parts.env.clock,
-      respondsToLabel: (label, contact) => this.#respondsToLabel(label, contact),
-      onLearned: (label, contact) => this.#learn(label, contact),
+      pingApp: (label, contact) => this.#pingApp(label, contact),
+      onAnswered: (label, contact) => this.#learn(label, contact),
     });
+  }
+
+  /** Call it every few seconds. */
+  tick(): void {
+    this.#trials.retry();
   }
 
   /** Called for every inspected frame. */
@@ -54,7 +59,7 @@ export class AppLabelWatch implements LabelVerifier {
   }
 
   async verifyLabel(label: Uint8Array, contact: Omit<Contact, 'atMs'>): Promise<void> {
-    if (this.#isUnexpected(label)) await this.#tryLabels([label], contact);
+    if (this.#isUnexpected(label)) await this.#trials.run([label], contact);
   }
 
   /**
@@ -68,7 +73,7 @@ export class AppLabelWatch implements LabelVerifier {
     const { label } = settings.current;
     const { learnsLabel, sends, appLabel = label } = labels.current;
     const others = [...ring.leader.appLabelsAt(contact.address), label, NO_LABEL];
-    if (learnsLabel) void this.#tryLabels([sends === 'own' ? appLabel : NO_LABEL, ...others], contact);
+    if (learnsLabel) void this.#trials.run([sends === 'own' ? appLabel : NO_LABEL, ...others], contact);
   }
 
   #isUnexpected(label: Uint8Array): boolean {
@@ -76,15 +81,16 @@ export class AppLabelWatch implements LabelVerifier {
     return isUnexpectedLabel(labels.current, settings.current.label, label);
   }
 
-  async #respondsToLabel(label: Uint8Array, contact: Omit<Contact, 'atMs'>): Promise<boolean> {
+  async #pingApp(label: Uint8Array, contact: Omit<Contact, 'atMs'>): Promise<LabelResponse> {
     const { context } = this.#parts;
-    if (appSeals(context) === true && keyringInUse(context) === undefined) return false;
-    const ping = sendToApp(
-      this.#parts,
-      contact,
-      async (how, app) => (await respondsToLabel(how, app, label)) || undefined,
-    );
-    return (await ping) === true;
+    if (appSeals(context) === true && keyringInUse(context) === undefined) return 'unknown';
+    // Another program may listen on the same port at another address, so one closed connection proves nothing.
+    const responses = new Set<LabelResponse>();
+    await sendToApp(this.#parts, contact, async (how, app) => {
+      responses.add(await pingWithLabel(how, app, label));
+      return responses.has('answered') || undefined;
+    });
+    return (['answered', 'unknown', 'closed'] as const).find((response) => responses.has(response)) ?? 'absent';
   }
 
   async #learn(label: Uint8Array, contact: Omit<Contact, 'atMs'>): Promise<void> {
@@ -93,7 +99,7 @@ export class AppLabelWatch implements LabelVerifier {
     // responds to a ping with any label, so its response does not prove that it uses `label`. Another process in the
     // same network namespace may have sent `label` instead. To detect such an app, send it a ping with a wrong label.
     const takesAny =
-      label.length > 0 && contact.transport === 'dskit' && (await this.#respondsToLabel(WRONG_LABEL, contact));
+      label.length > 0 && contact.transport === 'dskit' && (await this.#pingApp(WRONG_LABEL, contact)) === 'answered';
     const { settings, labels, context, log } = this.#parts;
     labels.learn(label, context.snapshot().settings.stage, takesAny);
     const text = escapeBytes(label, label.length);

@@ -445,6 +445,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState {
     const { gossip } = this.inspection;
     const unanswered = gossip?.openJoins.takeUnanswered();
     if (unanswered !== undefined) this.appLabel.noteUnansweredJoin(unanswered);
+    this.appLabel.tick();
     const isScanning = this.rest.beginScan();
     this.#kernelPath.reconcile(!isScanning);
     if (!isScanning) return;

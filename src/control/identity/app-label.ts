@@ -6,8 +6,9 @@
 
 import type { Clock } from '../../base/process/clock.ts';
 import { BoundedTable } from '../../core/gossip/bounded.ts';
-import type { Contact } from '../../core/gossip/open-joins.ts';
+import { type Contact, OPEN_JOIN_MS } from '../../core/gossip/open-joins.ts';
 import { hexOf } from '../../core/protocol/codec/text.ts';
+import type { LabelResponse } from '../probe/ping.ts';
 
 /**
  * If the app did not respond to a ping with some label, the fence waits this long before it tries that label again.
@@ -21,40 +22,87 @@ const REFUSED_MAX = 16;
  */
 export const TRIALS_MAX = 8;
 
+type TrialContact = Omit<Contact, 'atMs'>;
+
 export interface AppLabelOptions {
   readonly clock: Pick<Clock, 'now'>;
-  /** Whether the app responds to a ping with the label. */
-  respondsToLabel(label: Uint8Array, contact: Omit<Contact, 'atMs'>): Promise<boolean>;
+  pingApp(label: Uint8Array, contact: TrialContact): Promise<LabelResponse>;
   /** Resolves once the label is in effect. */
-  onLearned(label: Uint8Array, contact: Omit<Contact, 'atMs'>): Promise<void>;
+  onAnswered(label: Uint8Array, contact: TrialContact): Promise<void>;
 }
 
-/**
- * Pings the app with each cluster label in order, and learns the first label that gets a response. Calls run one at a
- * time, and concurrent calls with the same labels share one run. A call is ignored if TRIALS_MAX runs are already
- * active or queued. Never rejects.
- */
-export type TryLabels = (labels: readonly Uint8Array[], contact: Omit<Contact, 'atMs'>) => Promise<void>;
+interface Trial {
+  readonly labels: readonly Uint8Array[];
+  readonly contact: TrialContact;
+  /** When a frame last suggested the labels. */
+  readonly suggestedMs: number;
+}
 
-export function createLabelTrial({ clock, respondsToLabel, onLearned }: AppLabelOptions): TryLabels {
-  const refusedMs = new BoundedTable<number>(REFUSED_MAX);
-  const trials = new Map<string, Promise<void>>();
-  let last = Promise.resolve();
-  const run: TryLabels = async (labels, contact) => {
+export class LabelTrials {
+  readonly #options: AppLabelOptions;
+  readonly #failedPings = new BoundedTable<{ readonly atMs: number; readonly response: LabelResponse }>(REFUSED_MAX);
+  readonly #running = new Map<string, Promise<void>>();
+  readonly #inconclusive = new BoundedTable<Trial>(TRIALS_MAX);
+  #last = Promise.resolve();
+
+  constructor(options: AppLabelOptions) {
+    this.#options = options;
+  }
+
+  /**
+   * Pings the app with each cluster label in order, and learns the first label that gets a response. Calls run one at a
+   * time, and concurrent calls with the same labels share one run. A call is ignored if TRIALS_MAX runs are already
+   * active or queued. Never rejects.
+   */
+  run(labels: readonly Uint8Array[], contact: TrialContact): Promise<void> {
+    return this.#enqueue({ labels, contact, suggestedMs: this.#options.clock.now() });
+  }
+
+  /**
+   * Repeats the trials in which the app was too slow to respond. An app whose only join was rejected in the meantime
+   * sends nothing more, so no later frame would suggest its label again. Call it every few seconds.
+   */
+  retry(): void {
+    const nowMs = this.#options.clock.now();
+    this.#inconclusive.prune(({ suggestedMs }) => nowMs - suggestedMs > OPEN_JOIN_MS);
+    for (const trial of this.#inconclusive.values()) void this.#enqueue(trial);
+  }
+
+  #enqueue(trial: Trial): Promise<void> {
+    const key = trial.labels.map(hexOf).join();
+    if (!this.#running.has(key) && this.#running.size < TRIALS_MAX) {
+      this.#last = this.#last.then(async () => {
+        if (await this.#tryLabels(trial)) this.#inconclusive.delete(key);
+        else this.#inconclusive.put(key, trial, false);
+        this.#running.delete(key);
+      });
+      this.#running.set(key, this.#last);
+    }
+    return this.#running.get(key) ?? Promise.resolve();
+  }
+
+  /** Resolves to false if a label may still be the app's. */
+  async #tryLabels({ labels, contact }: Trial): Promise<boolean> {
+    let isConclusive = true;
     for (const label of labels) {
-      const key = hexOf(label);
-      if (clock.now() - (refusedMs.get(key) ?? Number.NEGATIVE_INFINITY) < REFUSED_MS) continue;
-      // Reading the pod's addresses throws if its network namespace has disappeared.
-      if (await respondsToLabel(label, contact).catch(() => false)) return onLearned(label, contact).catch(() => {});
-      refusedMs.put(key, clock.now(), false);
+      const response = await this.#ping(label, contact);
+      if (response === 'answered') {
+        await this.#options.onAnswered(label, contact).catch(() => {});
+        return true;
+      }
+      if (response !== 'closed') isConclusive = false;
     }
-  };
-  return (labels, contact) => {
-    const key = labels.map(hexOf).join();
-    if (!trials.has(key) && trials.size < TRIALS_MAX) {
-      last = last.then(() => run(labels, contact)).finally(() => trials.delete(key));
-      trials.set(key, last);
-    }
-    return trials.get(key) ?? Promise.resolve();
-  };
+    return isConclusive;
+  }
+
+  async #ping(label: Uint8Array, contact: TrialContact): Promise<LabelResponse> {
+    const { clock, pingApp } = this.#options;
+    const key = hexOf(label);
+    const failed = this.#failedPings.get(key);
+    if (failed !== undefined && clock.now() - failed.atMs < REFUSED_MS) return failed.response;
+    // Reading the pod's addresses throws if its network namespace has disappeared.
+    const response = await pingApp(label, contact).catch((): LabelResponse => 'absent');
+    if (response !== 'answered') this.#failedPings.put(key, { atMs: clock.now(), response }, false);
+    return response;
+  }
 }

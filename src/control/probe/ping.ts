@@ -386,16 +386,25 @@ const STREAM_WAIT_MS = 3_000;
  */
 const READ_MAX_BYTES = 4 * 1024;
 
-/** Whether the member responds to a TCP ping that carries `label`. An empty `label` means no label. Never rejects. */
-export async function respondsToLabel(
+/**
+ * What a member did with a TCP ping. `closed`: it closed the connection without a response, as memberlist does if the
+ * cluster label is wrong. `absent`: nothing accepted the connection. `unknown`, such as after a timeout, says nothing
+ * about the label.
+ */
+export type LabelResponse = 'answered' | 'closed' | 'absent' | 'unknown';
+
+/** Sends a TCP ping that carries `label`. An empty `label` means no label. Never rejects. */
+export async function pingWithLabel(
   options: MemberStreamOptions & { readonly clock: Clock; readonly keyring: Keyring | undefined },
   member: Endpoint,
   label: Uint8Array,
-): Promise<boolean> {
+): Promise<LabelResponse> {
   const { keyring } = options;
   const labelMode = label.length > 0 ? 'own' : 'none';
-  const { outcome } = await pingAs({ ...options, label, labelMode, seal: keyring && { keyring, aad: label } }, member);
-  return outcome === 'answered';
+  const result = await pingAs({ ...options, label, labelMode, seal: keyring && { keyring, aad: label } }, member);
+  if (result.outcome === 'answered') return 'answered';
+  if (result.because === 'absent') return 'absent';
+  return result.outcome === 'silent' && result.because === undefined ? 'closed' : 'unknown';
 }
 
 /**
@@ -449,7 +458,7 @@ function pingStream(
       else socket.destroy();
       resolve(result);
     };
-    const giveUp = (wasResponsive: boolean) => settle(wasResponsive ? (isThere ? SILENT : ABSENT) : LATE);
+    const giveUp = (wasResponsive: boolean) => settle(wasResponsive ? (isThere ? TIMED_OUT : ABSENT) : LATE);
     let cancel = responseTimeout(clock, waitMs, (wasResponsive) => {
       // A member closes the connection immediately if the ping has another member's name. So a connection that stays
       // open indicates a slow member.
@@ -508,6 +517,7 @@ const LOCAL_ERRORS: ReadonlySet<string> = new Set([
 
 const SILENT: PingResult = Object.freeze({ outcome: 'silent' });
 const ABSENT: PingResult = Object.freeze({ outcome: 'silent', because: 'absent' });
+const TIMED_OUT: PingResult = Object.freeze({ outcome: 'silent', because: 'timeout' });
 const LATE: PingResult = Object.freeze({ outcome: 'unable', because: 'late' });
 const SEALED: PingResult = Object.freeze({ outcome: 'silent', because: 'sealed' });
 const UNABLE: PingResult = Object.freeze({ outcome: 'unable' });

@@ -49,10 +49,10 @@ export type PingResult =
    */
   | { readonly outcome: 'answered'; readonly label: 'own' | 'none' | undefined }
   /**
-   * No valid response arrived in time. `absent`: nothing accepted the connection. `sealed`: none of our keys decrypts
-   * the response.
+   * No valid response arrived in time. `absent`: nothing accepted the connection. `timeout`: the member accepted it,
+   * but neither responded nor closed it. `sealed`: none of our keys decrypts the response.
    */
-  | { readonly outcome: 'silent'; readonly because?: 'absent' | 'sealed' }
+  | { readonly outcome: 'silent'; readonly because?: 'absent' | 'timeout' | 'sealed' }
   /**
    * The ping was not sent, or we were unable to receive a response, so the result says nothing about the member. `late`
    * means that this process was too busy to receive the response in time.

@@ -58,8 +58,9 @@ export class OpenJoins {
   frame(source: FrameSource): void {
     const { rejected, kind, labelState, label } = source;
     if (!rejected || kind !== 'stream') return;
-    if (labelState === 'none' || labelState === 'own') this.#open(source);
-    else if (labelState === 'foreign' && isFromPeer(source)) this.#open(source, { otherLabel: hexOf(label) });
+    // Our app's own stream counts as foreign until the fence has learned the app's cluster label.
+    if (labelState === 'foreign') this.#open(source, isFromPeer(source) ? { otherLabel: hexOf(label) } : {});
+    else if (labelState === 'none' || labelState === 'own') this.#open(source);
   }
 
   /**

@@ -1,25 +1,33 @@
+import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
-import { createLabelTrial, REFUSED_MS, TRIALS_MAX } from '../../../src/control/identity/app-label.ts';
+import { LabelTrials, REFUSED_MS, TRIALS_MAX } from '../../../src/control/identity/app-label.ts';
+import { OPEN_JOIN_MS } from '../../../src/core/gossip/open-joins.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
 
 const CONTACT = { address: '10.0.0.2', transport: 'native' } as const;
 
 function scene(label: string) {
   const clock = createFakeClock();
-  const app = { label, asked: [] as string[], learned: [] as string[] };
-  const tryLabels = createLabelTrial({
+  const app = { label, isStalled: false, asked: [] as string[], learned: [] as string[] };
+  const trials = new LabelTrials({
     clock,
-    async respondsToLabel(asked) {
+    async pingApp(asked) {
       app.asked.push(`${asked}`);
-      return `${asked}` === app.label;
+      if (app.isStalled) return 'unknown';
+      return `${asked}` === app.label ? 'answered' : 'closed';
     },
-    onLearned: async (learned) => void app.learned.push(`${learned}`),
+    onAnswered: async (learned) => void app.learned.push(`${learned}`),
   });
   return {
     clock,
     app,
+    async retryAfter(ms: number) {
+      await clock.pass(ms);
+      trials.retry();
+      await setImmediate();
+    },
     suggest: (...labels: string[]) =>
-      tryLabels(
+      trials.run(
         labels.map((one) => Buffer.from(one)),
         CONTACT,
       ),
@@ -56,4 +64,25 @@ t.test('only so many labels wait', async (t) => {
   t.equal(app.asked.length, TRIALS_MAX);
   await suggest('own');
   t.strictSame(app.learned, ['own']);
+});
+
+t.test('a trial that the app was too slow for is repeated without another frame', async (t) => {
+  const { app, suggest, retryAfter } = scene('own');
+  app.isStalled = true;
+  await Promise.all([suggest('other'), suggest('own')]);
+  app.isStalled = false;
+  await retryAfter(REFUSED_MS - 1);
+  t.strictSame(app.learned, []);
+  await retryAfter(1);
+  await retryAfter(REFUSED_MS);
+  t.strictSame([app.asked, app.learned], [['other', 'own', 'other', 'own'], ['own']]);
+});
+
+t.test('the repetition ends when the failed join is forgotten', async (t) => {
+  const { app, suggest, retryAfter } = scene('own');
+  app.isStalled = true;
+  await suggest('own');
+  await retryAfter(OPEN_JOIN_MS);
+  await retryAfter(REFUSED_MS);
+  t.strictSame(app.asked, ['own', 'own']);
 });

@@ -99,7 +99,7 @@ t.test('a connection is closed gracefully only after a response, and leaves no t
 t.test('a slow member gets more time only if it has accepted the connection', async (t) => {
   for (const [isAccepted, slowMs, expected, connections] of [
     [true, 5_000, answered(undefined), 1],
-    [true, 0, SILENT, 1],
+    [true, 0, { ...SILENT, because: 'timeout' }, 1],
     [false, 0, ABSENT, 1],
     [false, 5_000, ABSENT, 2],
   ] as const) {

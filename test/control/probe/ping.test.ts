@@ -318,7 +318,7 @@ t.test('what is an answer on a connection', { jobs: 8 }, async (t) => {
       (_seqNo, socket) => socket.write(Buffer.concat([Buffer.from('0281da', 'hex'), Buffer.alloc(9_000, 0xff)])),
       SILENT,
     ],
-    nothing: [() => undefined, SILENT],
+    nothing: [() => undefined, { ...SILENT, because: 'timeout' }],
   };
   for (const [name, [made, expected]] of Object.entries(answers)) {
     void t.test(name, async (t) => {

@@ -24,7 +24,7 @@ t.test("a peer's join with another label is remembered with that label", async (
   const joins = new OpenJoins();
   const refused = { rejected: true, labelState: 'foreign', label: Buffer.from('new') } as const;
   joins.frame(stream({ ...refused, direction: 'outbound' }));
-  t.strictSame(joins.all(1_000), []);
+  t.strictSame(joins.all(1_000), OPEN, "the app's own label is not the peer's");
   joins.frame(stream(refused));
   t.strictSame(joins.all(1_000), [{ ...OPEN[0], otherLabel: '6e6577' }]);
 });
