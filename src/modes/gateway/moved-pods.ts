@@ -65,7 +65,10 @@ export class MovedPods {
     // The fence of a dual-stack pod confirms one address at a time.
     const foundEarlier = known === pod.addresses ? [] : known;
     const ofOtherFamily = foundEarlier.filter((address) => found.every((one) => isIPv6(one) !== isIPv6(address)));
-    this.#moves.set(qualifiedName(pod), { uid: pod.uid, from: pod.addresses, to: [...ofOtherFamily, ...found] });
+    const to = [...ofOtherFamily, ...found];
+    const isBack = isDeepStrictEqual(to.toSorted(), pod.addresses.toSorted());
+    if (isBack) this.#moves.delete(qualifiedName(pod));
+    else this.#moves.set(qualifiedName(pod), { uid: pod.uid, from: pod.addresses, to });
     return true;
   }
 

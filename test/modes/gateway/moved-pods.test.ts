@@ -62,3 +62,9 @@ t.test(
     t.ok(await moved.checkLocalPods([IN_SLICE]), 'it has moved again');
   },
 );
+
+t.test('a pod that moves back to its listed address has not moved', async (t) => {
+  const moved = afterMove();
+  t.equal(moved.record(POD, POD.addresses), true);
+  t.strictSame([moved.addressesOf(POD), moved.isEmpty], [POD.addresses, true]);
+});
