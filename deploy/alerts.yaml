@@ -192,7 +192,7 @@ groups:
           unless on (cluster, ring)
           group by (cluster, ring) (last_over_time(ringfence_fences[1d]) and on (cluster, namespace, pod, job, instance) up == 0)
           unless on (cluster, ring) (
-            max by (cluster, ring) (ringfence_finding{code=~"cut_off|merged|foreign_instances|wrong_address|split|never_met|merge_suspected"})
+            max by (cluster, ring) (ringfence_finding{code=~"cut_off|merged|foreign_instances|wrong_address|labels_differ|split|never_met|merge_suspected"})
             or (sum by (cluster, ring) (ring:ringfence_members_belonging:max{belongs="foreign"}) > 0 or ring:ringfence_foreign_instances:max > 0 or ring:ringfence_split_members:max > 0 or (ring:ringfence_merge_suspects:max > 0 or ring:ringfence_merge_warnings:max) > 0)
               and group by (cluster, ring) (ringfence_fences unless on (cluster, namespace, pod, job, instance) ringfence_finding)
           )

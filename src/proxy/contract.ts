@@ -363,6 +363,10 @@ export interface DataPath {
   isPortClosed(): boolean;
   /** Like `isPortClosed`, but checks again now. Undefined if that cannot be done synchronously. */
   isPortClosedNow?(): boolean | undefined;
+  /** Repeats the periodic check of the app's port now. */
+  checkApp?(): Promise<void>;
+  /** Identifies the app's listening socket at the last check, so it changes when the app restarts. */
+  appListenerId?(): string | undefined;
   /**
    * If the app runs as a user whose outbound gossip the nftables rules do not intercept, returns a message with that
    * user and the fix.

@@ -20,7 +20,7 @@ groups:
           (
             (
               max by (cluster, ring) (ringfence_signal{signal="members", state="bad"})
-              or max by (cluster, ring) (ringfence_finding{code=~"merged|foreign_instances|wrong_address|split|never_met|members_absent"})
+              or max by (cluster, ring) (ringfence_finding{code=~"merged|foreign_instances|wrong_address|labels_differ|split|never_met|members_absent"})
             )
             and max by (cluster, ring) (ringfence_finding{code=~"merged|foreign_instances|merge_suspected|outside_rules"})
           )
@@ -35,12 +35,12 @@ groups:
         expr: |-
           (
             max by (cluster, ring) (ringfence_signal{signal="members", state="bad"})
-            or max by (cluster, ring) (ringfence_finding{code=~"merged|foreign_instances|wrong_address|split|never_met|members_absent"})
+            or max by (cluster, ring) (ringfence_finding{code=~"merged|foreign_instances|wrong_address|labels_differ|split|never_met|members_absent"})
           )
           unless (
             (
               max by (cluster, ring) (ringfence_signal{signal="members", state="bad"})
-              or max by (cluster, ring) (ringfence_finding{code=~"merged|foreign_instances|wrong_address|split|never_met|members_absent"})
+              or max by (cluster, ring) (ringfence_finding{code=~"merged|foreign_instances|wrong_address|labels_differ|split|never_met|members_absent"})
             )
             and max by (cluster, ring) (ringfence_finding{code=~"merged|foreign_instances|merge_suspected|outside_rules"})
           )
@@ -69,7 +69,7 @@ groups:
           )
           unless on (cluster, ring) (
             max by (cluster, ring) (ringfence_signal{signal="members", state="bad"})
-            or max by (cluster, ring) (ringfence_finding{code=~"merged|foreign_instances|wrong_address|split|never_met|members_absent"})
+            or max by (cluster, ring) (ringfence_finding{code=~"merged|foreign_instances|wrong_address|labels_differ|split|never_met|members_absent"})
           )
           unless on (cluster, ring) (
             max by (cluster, ring) (ringfence_signal{signal="harm", state="bad"})

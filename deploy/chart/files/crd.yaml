@@ -262,6 +262,11 @@ spec:
                       description: What still needs the fences.
                       items:
                         type: string
+                    sharedWith:
+                      type: array
+                      description: Other rings and addresses that the apps' cluster label does not keep out.
+                      items:
+                        type: string
                     done:
                       type: integer
                       description: The number of members that set and verify the cluster label.

@@ -67,4 +67,4 @@ function isRingProblem({ code, level }: Reported): boolean {
   return level === 'problem' && (!isKnown || (row.verdict !== undefined && row.scope === undefined));
 }
 
-const printable = (text: string): string => text.replace(/[^ -~]/g, '?');
+export const printable = (text: string): string => text.replace(/[^ -~]/g, '?');

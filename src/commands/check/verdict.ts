@@ -20,7 +20,7 @@ import { peerIndexOf } from './endpoints.ts';
 import { type CheckFinding, type CheckVerdict, findingOf, verdictRank } from './finding.ts';
 import { type InstanceFacts, type InstanceVerdict, judgeInstances } from './instances.ts';
 import { allAloneText } from './joining.ts';
-import { labelFindings, labelsOf } from './labels.ts';
+import { enforcedLabelFindings, handoverNotes, labelFindings, labelsOf } from './labels.ts';
 import { movedPortTexts } from './moved-ports.ts';
 import { isOwn, ownerOfInstance, ownerOfMember } from './owners.ts';
 import type { ListedMember } from './pages.ts';
@@ -121,8 +121,8 @@ function checkRing(ring: CheckedRing, cluster: CheckedCluster): RingCheck {
   findings.unshift(...reported.filter((one) => !isCovered(one, findings)));
   if (parts.length < 2 && ring.doubt !== undefined)
     find('several_rings', `It may be several rings that have merged, because ${ring.doubt}.`);
-  // At `enforce`, fences reject other rings regardless of the app's own label.
-  if (stage !== 'enforce') findings.push(...labelFindings(ring, readers, cluster.ringsWithLabel));
+  const ofLabels = labelFindings(ring, readers, cluster.ringsWithLabel);
+  findings.push(...(stage === 'enforce' ? enforcedLabelFindings(status?.labelHandover, ofLabels) : ofLabels));
   if (unexplained.length > 0) {
     const causes =
       "may have just died, so check again in a minute. Otherwise they run outside this Kubernetes cluster, or lack the ring's pod labels";
@@ -153,7 +153,12 @@ function checkRing(ring: CheckedRing, cluster: CheckedCluster): RingCheck {
     parts: parts.length > 1 ? parts : [],
     findings,
     signals: status?.signals ?? [],
-    notes: [...(ring.whyUnselected ?? []), ...(status === undefined ? movedPorts : []), ...instances.notes],
+    notes: [
+      ...(ring.whyUnselected ?? []),
+      ...(status === undefined ? movedPorts : []),
+      ...instances.notes,
+      ...(stage === 'enforce' ? handoverNotes(status?.labelHandover, findings) : []),
+    ],
   };
 }
 

@@ -3,7 +3,7 @@
  * `ringfence status --fleet`.
  */
 import * as z from 'zod';
-import { boolean, type Infer, optionalString, stage, string } from './fields.ts';
+import { boolean, type Infer, optionalString, stage, string, strings } from './fields.ts';
 
 const hexLabel = string.regex(/^(?:[0-9a-f]{2}){0,255}$/);
 
@@ -15,9 +15,15 @@ export const memberFactsSchema = z.object({
   ringLabel: hexLabel,
   /** The cluster label that the app sends, in hex. Empty if it sends none, and omitted until the fence knows. */
   appLabel: hexLabel.optional(),
-  /** Whether the app also accepts other cluster labels. */
+  /** Whether the app may also accept other cluster labels. Only earlier releases read this. */
   takesAny: boolean,
+  /** Whether the app rejects other cluster labels. Omitted unless the app has shown this since it last started. */
+  verifiesLabel: boolean.optional(),
+  /** Some addresses that the fence rejects, but that the app's label would not. Omitted until the fence knows. */
+  unstoppedPeers: strings.optional(),
   isIdle: boolean,
+  /** Set while the app does not listen. */
+  isDown: boolean.optional(),
   isSerf: boolean,
   /** Why the fence cannot detect and translate its app's cluster label, as a clause. */
   whyUndetectable: optionalString,

@@ -75,6 +75,7 @@ export const labelHandoverSchema = z.object({
   ),
   summary: string,
   reasons: strings.describe('What still needs the fences.'),
+  sharedWith: strings.optional().describe("Other rings and addresses that the apps' cluster label does not keep out."),
   done: count.describe('The number of members that set and verify the cluster label.'),
   total: count.describe('The number of members, excluding idle pods.'),
   change: labelChangeSchema

@@ -25,21 +25,28 @@ export function keyringInUse(context: FenceContext): Keyring | undefined {
   return appSeals(context) === false ? undefined : context.payload.keyring();
 }
 
+/** Returns connection settings without a cluster label, for callers that choose their own. */
+export function directConnection(
+  { context, env: { clock, network }, tls }: ConnectionParts,
+  transport: Contact['transport'],
+): ConnectionOptions {
+  return { clock, network, transport, keyring: keyringInUse(context), tls: tls.streams.tls, localAddress: undefined };
+}
+
 /**
  * Calls `send` for each address at which the app may listen, and returns the first result that is not undefined. An app
  * may connect to its peers over IPv4 but listen only on IPv6, or the reverse. So this function tries both address
  * families, starting with that of the peer's address. Rejects if the app's network namespace has disappeared.
  */
 export async function sendToApp<Answer>(
-  { settings, context, env: { clock, network }, tls }: ConnectionParts,
+  parts: ConnectionParts,
   { address: peer, transport }: Omit<Contact, 'atMs'>,
   send: (options: ConnectionOptions, app: Endpoint) => Promise<Answer | undefined>,
 ): Promise<Answer | undefined> {
-  const { mode } = settings.current;
-  const keyring = keyringInUse(context);
-  const options = { clock, network, transport, keyring, tls: tls.streams.tls, localAddress: undefined };
+  const { mode } = parts.settings.current;
+  const options = directConnection(parts, transport);
   if (mode.kind === 'listen') return send(options, mode.app);
-  for (const address of new Set([peer, '0.0.0.0', '::'].flatMap((like) => appAddressesFor(like, network)))) {
+  for (const address of new Set([peer, '0.0.0.0', '::'].flatMap((like) => appAddressesFor(like, options.network)))) {
     const answer = await send(options, { address, port: mode.port });
     if (answer !== undefined) return answer;
   }

@@ -9,29 +9,42 @@
  * is configured.
  */
 
+import { Backoff } from '../../base/process/backoff.ts';
 import type { FrameSource } from '../../core/gossip/gossip.ts';
 import { type Contact, contactOf } from '../../core/gossip/open-joins.ts';
 import { isUnexpectedLabel } from '../../core/policy/learned-label.ts';
 import { escapeBytes } from '../../core/protocol/codec/text.ts';
 import { appSeals } from '../../proxy/app.ts';
-import { LabelTrials } from '../identity/app-label.ts';
+import { LabelTrials, REFUSED_MS } from '../identity/app-label.ts';
 import { type LabelResponse, pingWithLabel } from '../probe/ping.ts';
 import { type ConnectionParts, keyringInUse, sendToApp } from './app-connection.ts';
-import type { FenceParts, LabelVerifier } from './parts.ts';
+import type { AppContact, FenceParts, LabelVerifier } from './parts.ts';
 import { applyRules, policyOf } from './rules.ts';
 
 const NO_LABEL = new Uint8Array(0);
 /**
  * The fence sends this wrong label to test whether the app verifies labels. An app that verifies them logs the rejected
- * label once, so the label's text explains itself to anyone who reads that log.
+ * label once after each start, so the label's text explains itself to anyone who reads that log.
  */
 const WRONG_LABEL = new TextEncoder().encode('ringfence-checks-once-that-labels-are-verified');
+/** The longest delay between two attempts to find out whether the app verifies labels. */
+const RECHECK_MAX_MS = 5 * 60_000;
 
 type Parts = ConnectionParts & Pick<FenceParts, 'ring' | 'log' | 'rules' | 'path'>;
+
+/** What one run of the app did with a wrong label, after it had responded to its own. It is never stored. */
+interface Verification {
+  readonly listenerId: string | undefined;
+  readonly verifies: boolean;
+}
 
 export class AppLabelWatch implements LabelVerifier {
   readonly #parts: Parts;
   readonly #trials: LabelTrials;
+  readonly #backoff = new Backoff(REFUSED_MS, RECHECK_MAX_MS);
+  #contact: AppContact | undefined;
+  #verification: Verification | undefined;
+  #recheck: { readonly listenerId: string | undefined; readonly dueMs: number } | undefined;
 
   constructor(parts: Parts) {
     this.#parts = parts;
@@ -42,9 +55,15 @@ export class AppLabelWatch implements LabelVerifier {
     });
   }
 
+  verifiesLabel(): boolean | undefined {
+    const verification = this.#verification;
+    return verification?.listenerId === this.#parts.path.appListenerId?.() ? verification?.verifies : undefined;
+  }
+
   /** Call it every few seconds. */
   tick(): void {
     this.#trials.retry();
+    this.#recheckIfDue();
   }
 
   /** Called for every inspected frame. */
@@ -52,14 +71,15 @@ export class AppLabelWatch implements LabelVerifier {
     if (source.direction === 'inbound' || source.answer || source.labelState === 'malformed') return;
     const contact = contactOf(source);
     if (contact === undefined || this.#parts.settings.current.learnedModes.length === 0) return;
+    this.#contact = contact;
     if (this.#isUnexpected(source.label)) void this.verifyLabel(Uint8Array.from(source.label), contact);
     // By default, the fence assumes that the app sets no label. An unlabelled frame agrees with that, so there is no
     // need to verify it by pinging the app.
     else this.#parts.labels.confirmDefault();
   }
 
-  async verifyLabel(label: Uint8Array, contact: Omit<Contact, 'atMs'>): Promise<void> {
-    if (this.#isUnexpected(label)) await this.#trials.run([label], contact);
+  async verifyLabel(label: Uint8Array, contact: AppContact): Promise<void> {
+    if (this.#parts.labels.current.learnsLabel) await this.#trials.run([label], contact);
   }
 
   /**
@@ -76,12 +96,25 @@ export class AppLabelWatch implements LabelVerifier {
     if (learnsLabel) void this.#trials.run([sends === 'own' ? appLabel : NO_LABEL, ...others], contact);
   }
 
+  /** An app can restart with the same label and other settings, which none of its frames would reveal. */
+  #recheckIfDue(): void {
+    const { labels, path, env } = this.#parts;
+    const label = labels.learned?.label ?? NO_LABEL;
+    if (label.length === 0 || this.#contact === undefined || this.verifiesLabel() !== undefined) return;
+    const listenerId = path.appListenerId?.();
+    const isSameRun = this.#recheck !== undefined && this.#recheck.listenerId === listenerId;
+    if (path.appUp() !== true || (isSameRun && env.clock.now() < (this.#recheck?.dueMs ?? 0))) return;
+    if (!isSameRun) this.#backoff.reset();
+    this.#recheck = { listenerId, dueMs: env.clock.now() + this.#backoff.next() };
+    void this.#trials.run([label], this.#contact);
+  }
+
   #isUnexpected(label: Uint8Array): boolean {
     const { settings, labels } = this.#parts;
     return isUnexpectedLabel(labels.current, settings.current.label, label);
   }
 
-  async #pingApp(label: Uint8Array, contact: Omit<Contact, 'atMs'>): Promise<LabelResponse> {
+  async #pingApp(label: Uint8Array, contact: AppContact): Promise<LabelResponse> {
     const { context } = this.#parts;
     if (appSeals(context) === true && keyringInUse(context) === undefined) return 'unknown';
     // Another program may listen on the same port at another address, so one closed connection proves nothing.
@@ -93,25 +126,36 @@ export class AppLabelWatch implements LabelVerifier {
     return (['answered', 'unknown', 'closed'] as const).find((response) => responses.has(response)) ?? 'absent';
   }
 
-  async #learn(label: Uint8Array, contact: Omit<Contact, 'atMs'>): Promise<void> {
-    if (!this.#isUnexpected(label)) return;
-    // A dskit app can set a cluster label without verifying the labels that it receives. No other app can. Such an app
-    // responds to a ping with any label, so its response does not prove that it uses `label`. Another process in the
-    // same network namespace may have sent `label` instead. To detect such an app, send it a ping with a wrong label.
-    const takesAny =
-      label.length > 0 && contact.transport === 'dskit' && (await this.#pingApp(WRONG_LABEL, contact)) === 'answered';
+  /** The app has just responded to a ping with `label`. */
+  async #learn(label: Uint8Array, contact: AppContact): Promise<void> {
+    this.#contact = contact;
+    this.#verification = label.length > 0 ? await this.#tryWrongLabel(contact) : undefined;
     const { settings, labels, context, log } = this.#parts;
+    const isNew = this.#isUnexpected(label);
+    const tookAny = labels.learned?.takesAny === true;
+    // A dskit app can set a cluster label without verifying the labels that it receives. No other app can. The kernel
+    // fallback relies on the app's verification, so assume the worst until the app has shown it.
+    const mayTakeAny = isNew ? label.length > 0 && contact.transport === 'dskit' : tookAny;
+    const takesAny = this.#verification === undefined ? mayTakeAny : !this.#verification.verifies;
+    if (!isNew && takesAny === tookAny) return;
     labels.learn(label, context.snapshot().settings.stage, takesAny);
     const text = escapeBytes(label, label.length);
-    log(
-      'info',
+    const alsoOthers = this.#verification?.verifies === false ? ', and also accepts any other label' : '';
+    const message =
       label.length > 0
-        ? `the app sets the cluster label "${text}"${takesAny ? ', and also accepts any other label' : ''}`
-        : 'the app no longer sets a cluster label',
-      {
-        appLabel: text,
-      },
-    );
+        ? `the app sets the cluster label "${text}"${alsoOthers}`
+        : 'the app no longer sets a cluster label';
+    log('info', message, { appLabel: text });
     await applyRules(this.#parts, { policy: policyOf(settings.current, labels.current) });
+  }
+
+  /** Resolves to undefined if the app neither responds nor closes the connection. */
+  async #tryWrongLabel(contact: AppContact): Promise<Verification | undefined> {
+    const { path } = this.#parts;
+    await path.checkApp?.();
+    const listenerId = path.appListenerId?.();
+    const response = await this.#pingApp(WRONG_LABEL, contact);
+    if (response !== 'closed' && response !== 'answered') return undefined;
+    return { listenerId, verifies: response === 'closed' };
   }
 }

@@ -45,6 +45,7 @@ import { FenceSettings } from './settings.ts';
 import type { FenceState } from './state.ts';
 import { SymptomWatch } from './symptoms.ts';
 import { trackUnfencedStart } from './unfenced-start.ts';
+import { UnstoppedPeers } from './unstopped-peers.ts';
 
 /** The maximum length of an error message in the log. */
 const CAUSE_BYTES = 200;
@@ -74,6 +75,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState {
   readonly context: TimedContext;
   readonly adoption: FenceAdoption & FenceState['adoption'];
   readonly symptoms: SymptomWatch;
+  readonly unstoppedPeers: UnstoppedPeers;
   readonly rest: ScanThrottle;
   readonly path: Path;
   readonly engineReason: string;
@@ -171,6 +173,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState {
     this.#kernelPath = new KernelPath(parts, adoption);
     this.#advertisedPort = new AdvertisedPortCheck(parts);
     this.symptoms = new SymptomWatch(parts, adoption);
+    this.unstoppedPeers = new UnstoppedPeers(parts, admission);
     const { rejoin, withoutKeys, vetoed } = this.#repairs;
     this.adoption = {
       ...adoption,
@@ -446,6 +449,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState {
     const unanswered = gossip?.openJoins.takeUnanswered();
     if (unanswered !== undefined) this.appLabel.noteUnansweredJoin(unanswered);
     this.appLabel.tick();
+    void this.unstoppedPeers.tick();
     const isScanning = this.rest.beginScan();
     this.#kernelPath.reconcile(!isScanning);
     if (!isScanning) return;

@@ -137,6 +137,8 @@ export interface LabelVerifier {
    * applied the result. Never rejects.
    */
   verifyLabel(label: Uint8Array, contact: AppContact): Promise<void>;
+  /** Whether the app rejects other cluster labels. Undefined unless the app has shown this since it last started. */
+  verifiesLabel(): boolean | undefined;
 }
 
 /**

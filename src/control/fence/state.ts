@@ -57,6 +57,9 @@ export interface FenceState {
    * labels.
    */
   readonly app: { readonly learned: LearnedLabel | undefined };
+  /** See app-modes.ts and unstopped-peers.ts. */
+  readonly appLabel: { verifiesLabel(): boolean | undefined };
+  readonly unstoppedPeers: { addresses(): readonly string[] | undefined };
   readonly context: Pick<FenceContext, 'now' | 'admission'> & {
     readonly peers: Pick<PeerTable, 'records' | 'evictions'>;
   };

@@ -5,8 +5,16 @@ import { stageAbove } from '../../control/adoption/stage-guard.ts';
 import { highestOf, isBelow, lowestOf, STAGE_INDEX, type Stage } from '../../core/policy/stage.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import { headlineOf } from '../../report/admin/overview/verdict.ts';
-import { type Finding, found, oneOfEachCode, ranked, worstFirst } from '../../report/findings/finding.ts';
+import {
+  type Finding,
+  found,
+  oneOfEachCode,
+  ranked,
+  withoutHiddenByLeader,
+  worstFirst,
+} from '../../report/findings/finding.ts';
 import { nameList, sentences } from '../../report/findings/words.ts';
+import { labelSplitFinding } from '../../report/handover/label-split.ts';
 import type { ReportedRing } from './messages.ts';
 import type { NodeFacts, RingFacts } from './ring-facts.ts';
 import type { RingStatus, WaitingPod } from './status.ts';
@@ -29,7 +37,9 @@ export function assessRing(
   const coverageGap = coverageFinding(facts);
   const cutOff = cutOffOverNodes(reports);
   const podsWaiting = waitingPods.length > 0 && waitingFinding(ring, waitingPods);
+  const labelSplit = labelSplitOverNodes(facts);
   const verdicts = [
+    ...(labelSplit ? [headlineOf([labelSplit])] : []),
     ...cutOff.map((one) => headlineOf([one])),
     // Each node reports a verdict, which summarises the ring's health. If several verdicts are equally bad, the first
     // one wins. A ring is only as well protected as its weakest fence, so put the node with the lowest stage first.
@@ -53,6 +63,7 @@ export function assessRing(
   const findings = ranked([
     coverageGap,
     podsWaiting,
+    labelSplit,
     ...oneOfEachCode([...cutOff, ...reports.flatMap(({ findings = [] }) => findings)]).filter(
       ({ code }) => code !== 'idle',
     ),
@@ -76,7 +87,7 @@ export function assessRing(
   // ring is isolated.
   return {
     verdict: { ...worst, text },
-    findings: findings.filter(({ code }) => code !== 'isolated' || worst.kind === 'own'),
+    findings: withoutHiddenByLeader(findings).filter(({ code }) => code !== 'isolated' || worst.kind === 'own'),
   };
 }
 
@@ -99,6 +110,14 @@ function cutOffOverNodes(reports: readonly ReportedRing[]): Finding[] {
     reports.flatMap(({ cutOff }) => cutOff ?? []),
     ({ why }) => why,
   ).map((group) => found('cut_off', { ...group[0], who: [...new Set(group.flatMap(({ who }) => who))].sort() }));
+}
+
+function labelSplitOverNodes({ ring, nodes }: RingFacts): Finding | undefined {
+  const fences = nodes.flatMap(({ isFresh, report }) => (isFresh ? (report?.fences ?? []) : []));
+  const members = fences.flatMap(({ handoverFacts, starting, isAppAlone }) =>
+    handoverFacts === undefined || starting ? [] : { ...handoverFacts, isAlone: isAppAlone },
+  );
+  return labelSplitFinding(ring, members);
 }
 
 function waitingFinding(ring: string, pods: readonly WaitingPod[]): Finding {

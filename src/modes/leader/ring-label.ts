@@ -170,7 +170,7 @@ function sharedLabelProblem(
   if (shared === undefined) return undefined;
   const others = othersWith(shared);
   const who = `${nameList(others)} also ${others.length === 1 ? 'has' : 'have'} the cluster label "${escapeText(shared)}"`;
-  const remedy = 'Give each ring its own cluster label, or set no cluster label in the apps.';
+  const remedy = 'Once both rings are at enforce, give one of them another label. At observe, that would split it.';
   if (shared !== label) return `${who}. This ring's apps set that label too. ${remedy}`;
   if (status.isLabelShared)
     return `${who}. At accept or higher, the fences can tell the rings apart only by their pod addresses. ${remedy}`;

@@ -25,6 +25,7 @@ export class AppCheck {
   readonly #health: AppHealth;
   #listeners: AppListeners = NO_LISTENERS;
   #isPortClosed = false;
+  #listenerId: string | undefined;
   #wrongUserName: string | undefined;
   #pending: Promise<void> | undefined;
   #skipped = 0;
@@ -62,6 +63,11 @@ export class AppCheck {
     return this.#isPortClosed;
   }
 
+  /** Identifies the sockets that listened at the last check. Undefined if there were none. */
+  listenerId(): string | undefined {
+    return this.#listenerId;
+  }
+
   whyBypassed(): string | undefined {
     return this.#listeners.isBypassed ? this.#wrongUserText() : undefined;
   }
@@ -85,6 +91,8 @@ export class AppCheck {
     const before = this.#listeners;
     this.#listeners = this.#evaluate(sockets);
     this.#isPortClosed = sockets.length === 0;
+    const inodes = sockets.map(({ inode }) => inode);
+    this.#listenerId = this.#isPortClosed ? undefined : inodes.sort().join();
     if (this.isListening()) this.#health.connected();
     else this.#health.failed(`nothing listens on TCP port ${port}`);
     const { wrongUid } = this.#listeners;

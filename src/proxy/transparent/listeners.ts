@@ -28,6 +28,7 @@ const ADDRESS_AT = HEADER_BYTES + 8;
 const QUEUED_AT = HEADER_BYTES + 56;
 const BACKLOG_AT = HEADER_BYTES + 60;
 const UID_AT = HEADER_BYTES + 64;
+const INODE_AT = HEADER_BYTES + 68;
 /** A port has one or two listeners, and this buffer fits dozens. */
 const answer = Buffer.alloc(16 * 1024);
 
@@ -35,6 +36,8 @@ export interface Listener {
   readonly address: string;
   readonly port: number;
   readonly uid: number;
+  /** Identifies the socket. A program that restarts gets another one. */
+  readonly inode: number;
   /** Whether the accept queue is full, so that the kernel ignores new connections. */
   readonly isFull: boolean;
 }
@@ -97,6 +100,7 @@ function readListener(message: Buffer): Listener {
     address: addressOf(message.subarray(ADDRESS_AT, ADDRESS_AT + addressBytes)),
     port: message.readUInt16BE(PORT_AT),
     uid: message.readUInt32LE(UID_AT),
+    inode: message.readUInt32LE(INODE_AT),
     isFull: message.readUInt32LE(QUEUED_AT) > message.readUInt32LE(BACKLOG_AT),
   };
 }

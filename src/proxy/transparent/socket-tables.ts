@@ -43,24 +43,25 @@ async function readThere(network: Network, file: string): Promise<string> {
 export function listenersIn(table: string, port: number): ListeningSocket[] {
   return socketsIn(table, SOCKET_STATE.listen)
     .filter(({ local }) => local.port === port)
-    .map(({ local, uid }) => ({ ...local, uid }));
+    .map(({ local, uid, inode }) => ({ ...local, uid, inode }));
 }
 
 export interface SocketRow {
   readonly local: Endpoint;
   readonly remote: Endpoint;
   readonly uid: number;
+  readonly inode: number;
 }
 
 /** Returns the sockets that are in `state`, from the text of one socket table. */
 export function socketsIn(table: string, state: string): SocketRow[] {
   return table.split('\n').flatMap((line) => {
-    // sl local_address rem_address st tx:rx tr:when retrnsmt uid …
-    const [, localText = '', remoteText = '', rowState, , , , uid] = line.trim().split(/\s+/);
+    // sl local_address rem_address st tx:rx tr:when retrnsmt uid timeout inode …
+    const [, localText = '', remoteText = '', rowState, , , , uid, , inode] = line.trim().split(/\s+/);
     if (rowState !== state) return [];
     const local = readEndpoint(localText);
     const remote = readEndpoint(remoteText);
-    return local && remote ? [{ local, remote, uid: Number(uid) }] : [];
+    return local && remote ? [{ local, remote, uid: Number(uid), inode: Number(inode) }] : [];
   });
 }
 

@@ -187,6 +187,8 @@ export function createTransparentPath(
     // While gossip is blocked, the fence's connections to the app fail even though the app is running.
     appUp: () => (blockage === undefined ? health.up() : app.isListening()),
     isPortClosed: () => app.isPortClosed(),
+    checkApp: () => app.check(),
+    appListenerId: () => app.listenerId(),
     whyBypassed: () => app.whyBypassed(),
     isPortClosedNow() {
       if (fence === undefined || appCalls === undefined) return undefined;

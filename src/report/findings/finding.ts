@@ -80,6 +80,12 @@ export function withoutHidden(all: readonly Finding[]): Finding[] {
   return all.filter(({ code }) => isShown(code));
 }
 
+/** Drops the fences' findings that one of the leader's findings hides. The fences could not have known about it. */
+export function withoutHiddenByLeader(all: readonly Finding[]): Finding[] {
+  const ofLeader = new Set(all.flatMap((finding) => (rowOf(finding).scope === 'leader' ? finding.code : [])));
+  return all.filter((finding) => !rowOf(finding).hiddenBy?.some((code) => ofLeader.has(code)));
+}
+
 export function oneOfEachCode<One extends ReportedFinding>(findings: readonly One[]): One[] {
   return groups(findings, ({ code }) => code).map(([first]) => first);
 }

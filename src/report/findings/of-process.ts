@@ -4,7 +4,7 @@ import type { RingReport } from '../../control/ring/report.ts';
 import type { Ring } from '../../control/ring/ring.ts';
 import type { Rings } from '../../control/ring/rings.ts';
 import { clusterRings, type GatewayState } from '../../control/telemetry/gateway-state.ts';
-import { type Finding, found, ranked, withoutHidden } from './finding.ts';
+import { type Finding, found, ranked, withoutHidden, withoutHiddenByLeader } from './finding.ts';
 import { type FenceSurroundings, fencesFindings } from './of-fence.ts';
 import { partitionFindings } from './of-partitions.ts';
 import { unfencedPortFindings } from './of-ports.ts';
@@ -71,5 +71,5 @@ function withoutForeignSenders(findings: readonly Finding[], { members }: RingRe
  */
 export function withCluster(own: readonly Finding[], id: string, gateway: GatewayState | undefined): Finding[] {
   const others = clusterRings(gateway).find((ring) => ring.id === id)?.findings ?? [];
-  return ranked([...own, ...others.filter(({ code }) => !own.some((one) => one.code === code))]);
+  return withoutHiddenByLeader(ranked([...own, ...others.filter(({ code }) => !own.some((one) => one.code === code))]));
 }

@@ -51,8 +51,8 @@ export interface FindingRow {
   /** The other signals for which this finding is a likely cause. An explained signal gets no finding of its own. */
   readonly explains?: readonly SignalName[];
   /**
-   * The codes of the findings that hide this one, if the same process reports them for the same ring. The automatic
-   * step back reads some findings (leader/step-back.ts), so hiding them changes a decision.
+   * The codes of the findings that hide this one, if the same process or the leader reports them for the same ring.
+   * The automatic step back reads some findings (leader/step-back.ts), so hiding them changes a decision.
    */
   readonly hiddenBy?: readonly string[];
   readonly alert?: FindingAlert;

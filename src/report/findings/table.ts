@@ -69,13 +69,14 @@ function unownedText({ ids, keys }: UnownedFacts): string {
 }
 
 /** While one of these is active, members seem never to have met, to lose datagrams, or to have left dead instances. */
-const BROKEN_GOSSIP = ['cut_off', 'wrong_address', 'not_gossip', 'split', 'several_rings'];
+const BROKEN_GOSSIP = ['cut_off', 'wrong_address', 'not_gossip', 'labels_differ', 'split', 'several_rings'];
 
 /** The faults that explain why a fence lacks information about the members. */
 const FAULTS = [
   'merged',
   'foreign_instances',
   'merge_suspected',
+  'labels_differ',
   'split',
   'several_rings',
   'never_met',
@@ -175,9 +176,28 @@ const ROWS = {
       short: 'Wrong address advertised',
     }),
   },
+  labels_differ: {
+    makesBad: 'members',
+    explains: ['exchanges', 'stability', 'harm'],
+    scope: 'leader',
+    level: 'problem',
+    verdict: 'split',
+    summary: 'The apps set different cluster labels, and no fence translates them.',
+    remedy: 'Finish the label rollout now, or roll it back.',
+    say: ({ ring, parts }: InRing<{ parts: readonly { label: string; who: Names }[]; who: Names }>) => ({
+      head: `${ring} is split by its cluster labels`,
+      text: sentences(
+        ...parts.map(({ label, who }) => `${label === '' ? 'No label' : `Label "${label}"`}: ${nameList(who)}.`),
+        'These apps reject each other, because fences do not translate labels at observe.',
+        'To go forward, restart the remaining pods with the new label now.',
+        'To go back, restore the previous label, and restart the pods that have the new one. At enforce, you can then change the label without a split.',
+      ),
+      short: 'Split: cluster labels differ',
+    }),
+  },
   split: {
     makesBad: 'members',
-    hiddenBy: ['several_rings'],
+    hiddenBy: ['several_rings', 'labels_differ'],
     level: 'problem',
     verdict: 'split',
     alert: alert('RingSplit', 'critical', '2m'),
@@ -535,6 +555,7 @@ const ROWS = {
     say: unexplained((ring) => `Ringfence is blocking a member of ${ring}`, 'Member blocked'),
   },
   exchanges_failing: {
+    hiddenBy: ['labels_differ'],
     makesBad: 'exchanges',
     level: 'problem',
     verdict: 'unsure',
@@ -543,6 +564,7 @@ const ROWS = {
     say: unexplained((ring) => `Connections between members of ${ring} are failing`, 'Connections failing'),
   },
   members_absent: {
+    hiddenBy: ['labels_differ'],
     makesBad: 'members',
     level: 'problem',
     verdict: 'unsure',
@@ -551,6 +573,7 @@ const ROWS = {
     say: unexplained((ring) => `Members of ${ring} are missing`, 'Members missing'),
   },
   members_suspected: {
+    hiddenBy: ['labels_differ'],
     makesBad: 'stability',
     level: 'problem',
     verdict: 'unsure',
@@ -1047,7 +1070,7 @@ const ROWS = {
     scope: 'leader',
     level: 'warning',
     summary: 'Two rings use the same cluster label, so the label does not isolate them.',
-    remedy: "Give each ring's apps a unique cluster label.",
+    remedy: 'Advance both rings to enforce, and then give one another label.',
     object: { reason: 'SharedLabel' },
     say: (what: string) => what,
   },
@@ -1242,18 +1265,11 @@ const ROWS = {
     remedy: 'Reinstall the gateways, or run the cleanup command that `check` prints.',
     say: withFullStop,
   },
-  labels_differ: {
-    scope: 'check',
-    level: 'problem',
-    summary: "The ring's apps set different cluster labels, so apps that verify the label reject the others.",
-    remedy: 'Give them all the same label.',
-    say: withFullStop,
-  },
   no_label: {
     scope: 'check',
     level: 'warning',
     summary: 'Apps set no cluster label, and no fence enforces one.',
-    remedy: 'Set a cluster label, or advance the ring to enforce.',
+    remedy: 'Advance the ring to enforce. Without fences, adding a label splits a running ring.',
     say: withFullStop,
   },
   verification_off: {

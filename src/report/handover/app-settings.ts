@@ -5,6 +5,10 @@ import { shellWord } from '../../core/protocol/codec/text.ts';
 import { matchesSelector } from '../../inputs/kubernetes/selector.ts';
 import { sentences } from '../findings/words.ts';
 
+/** Follows every advice to set or change a cluster label, unless the fences are known to translate it. */
+export const LABEL_CHANGE_RISK =
+  'Setting or changing a label in one rollout splits the ring, unless it has fences at enforce (docs/operate/labels.md).';
+
 interface ChartValue {
   /** Matches the Kubernetes labels of the chart's member pods. */
   readonly selector: string;
@@ -25,25 +29,25 @@ const CHART_VALUES: readonly ChartValue[] = [
     selector: `${NAME}=tempo,${MEMBER}`,
     chart: 'tempo-distributed',
     key: 'tempo.structuredConfig.memberlist.cluster_label',
+    note: 'With useExternalConfig, the chart ignores it, so add cluster_label to your own configuration instead.',
   },
   {
     selector: `${NAME}=loki,${MEMBER}`,
     chart: 'loki',
-    key: 'loki.extraMemberlistConfig.cluster_label',
-    note: 'If you set loki.memberlistConfig, add cluster_label there instead.',
+    key: 'loki.structuredConfig.memberlist.cluster_label',
+    note: 'If loki.generatedConfigObjectName is empty, the chart ignores it, so add cluster_label to your own configuration instead.',
   },
   {
     selector: `${NAME}=mimir,${MEMBER}`,
     chart: 'mimir-distributed',
     key: 'mimir.structuredConfig.memberlist.cluster_label',
   },
-  {
-    selector: `${NAME}=cortex,${MEMBER}`,
-    chart: 'cortex',
-    key: 'config.memberlist.cluster_label',
-    note: 'It needs a Cortex release later than 1.21.',
-  },
   { selector: `${NAME}=pyroscope`, chart: 'pyroscope', key: 'pyroscope.extraArgs.memberlist\\.cluster-label' },
+  {
+    selector: `${NAME}=grafana`,
+    chart: 'grafana',
+    key: 'grafana\\.ini.unified_alerting.ha_label',
+  },
   {
     selector: 'alertmanager,app.kubernetes.io/managed-by=prometheus-operator',
     chart: 'kube-prometheus-stack',
@@ -58,13 +62,26 @@ const CHART_VALUES: readonly ChartValue[] = [
   },
 ];
 
+/** No release of these apps has a setting for the cluster label. */
+const APPS_WITHOUT_SETTING: readonly { readonly selector: string; readonly app: string }[] = [
+  { selector: `${NAME}=cortex`, app: 'Cortex' },
+  { selector: 'app=weaviate', app: 'Weaviate' },
+];
+
+type PodLabels = readonly Readonly<Record<string, string>>[];
+
+/** Returns the name of an app in these pods that cannot set a cluster label. */
+export function appWithoutSetting(pods: PodLabels): string | undefined {
+  return APPS_WITHOUT_SETTING.find(({ selector }) => pods.some((labels) => matchesSelector(selector, labels)))?.app;
+}
+
 /** Returns the change that gives `label` to the apps in pods with these Kubernetes labels. */
-export function labelChangeOf(label: string, pods: readonly Readonly<Record<string, string>>[]): LabelChange {
+export function labelChangeOf(label: string, pods: PodLabels): LabelChange {
   const rows = new Set(pods.map((labels) => CHART_VALUES.find(({ selector }) => matchesSelector(selector, labels))));
   const [row] = rows;
   // One chart's value would miss the members of another chart.
   if (row === undefined || rows.size > 1) {
-    const text = `Set the cluster label ${label} in every member, with memberlist.cluster_label (Tempo, Loki, Mimir, Cortex, Pyroscope) or --cluster.label (Alertmanager). For chart values, see docs/operate/labels.md.`;
+    const text = `Set the cluster label ${label} in every member, with memberlist.cluster_label (Tempo, Loki, Mimir, Pyroscope), --cluster.label (Alertmanager) or ha_label (Grafana). Cortex and Weaviate have no such setting. For chart values, see docs/operate/labels.md.`;
     return { label, text };
   }
   const text = sentences(`Set this value in the Helm chart ${row.chart}.`, row.note ?? false);

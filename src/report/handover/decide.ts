@@ -1,6 +1,6 @@
 /**
  * Decides whether a ring still needs its fences, and how its apps can take over with their own cluster label. The
- * result is only reported: no stage, verdict or exit code depends on it. Pure.
+ * status, the GossipRing, `ringfence check` and the uninstall hook all report this decision. Pure.
  */
 
 import { groups } from '../../base/process/group-by.ts';
@@ -8,7 +8,7 @@ import type { MemberFacts } from '../../control/api/handover-facts.ts';
 import type { LabelChange, LabelHandover } from '../../control/api/summaries.ts';
 import { escapeText, shellWord } from '../../core/protocol/codec/text.ts';
 import { nameList, sentences, some } from '../findings/words.ts';
-import { labelChangeOf } from './app-settings.ts';
+import { appWithoutSetting, labelChangeOf } from './app-settings.ts';
 import { isPlainLabel, isUniqueLabel, newestLabelOf, uniqueLabelOf } from './target-label.ts';
 
 export interface HandoverFacts {
@@ -38,14 +38,16 @@ interface Progress {
   readonly unknown: readonly MemberFacts[];
   readonly otherLabel: readonly MemberFacts[];
   readonly unverified: readonly MemberFacts[];
+  readonly unconfirmed: readonly MemberFacts[];
   readonly done: readonly MemberFacts[];
 }
 
-interface Outcome extends Pick<LabelHandover, 'summary' | 'reasons' | 'change'> {
+interface Outcome extends Pick<LabelHandover, 'summary' | 'reasons' | 'change' | 'sharedWith'> {
   readonly state: 'unsupported' | 'needed' | 'available' | 'in_progress' | 'idle_pods' | 'removable';
 }
 
 const HEALTHY_VERDICTS: readonly string[] = ['own', 'no_merge_seen'];
+const SHARERS_MAX = 10;
 const NOT_HEALTHY = 'The ring is not known to be healthy.';
 
 export function decideHandover(facts: HandoverFacts): LabelHandover {
@@ -70,14 +72,16 @@ function progressOf({ members }: HandoverFacts): Progress {
     idle: members.filter(({ isIdle }) => isIdle),
     unknown: detectable.filter(({ appLabel }) => appLabel === undefined),
     otherLabel: known.filter(({ appLabel }) => textOf(appLabel) !== label),
-    unverified: sending.filter(({ takesAny }) => takesAny),
-    done: sending.filter(({ takesAny }) => !takesAny),
+    unverified: sending.filter(({ verifiesLabel }) => verifiesLabel === false),
+    unconfirmed: sending.filter(({ verifiesLabel }) => verifiesLabel === undefined),
+    done: sending.filter(({ verifiesLabel }) => verifiesLabel === true),
   };
 }
 
 function beforeRollout(facts: HandoverFacts, { gossiping }: Progress): Outcome {
-  if (gossiping.some(({ isSerf }) => isSerf)) {
-    const summary = 'The ring needs its fences, because Serf and Consul cannot set a cluster label.';
+  const app = gossiping.some(({ isSerf }) => isSerf) ? 'Serf and Consul' : appWithoutSetting(facts.podLabels);
+  if (app !== undefined) {
+    const summary = `The ring needs its fences, because ${app} cannot set a cluster label.`;
     return { state: 'unsupported', summary, reasons: [] };
   }
   const reasons = unmetPrerequisites(facts);
@@ -91,15 +95,23 @@ function beforeRollout(facts: HandoverFacts, { gossiping }: Progress): Outcome {
 function withAppLabel(facts: HandoverFacts, progress: Progress, label: string): Outcome {
   const { gossiping, done, otherLabel } = progress;
   const sharers = facts.othersWith(label);
+  const peers = [...new Set(done.flatMap(({ unstoppedPeers = [] }) => unstoppedPeers))]
+    .sort()
+    .map((one) => escapeText(one));
   const mayChange = unmetPrerequisites(facts).length === 0;
   const counted = `${done.length} of ${some(gossiping.length + facts.unreported.length, 'member')}`;
   const summary = `The ring still needs its fences. The cluster label ${quoted(label)} is set and verified by ${counted}.`;
   const reasons = [...missingEvidence(facts), ...unfinishedMembers(progress)];
-  if (sharers.length > 0) {
-    const shared = `Only the fences separate this ring from other rings with the same label: ${nameList(sharers)}.`;
+  if (sharers.length > 0 || peers.length > 0) {
+    // The addresses usually belong to those rings.
+    const sharedWith = (sharers.length > 0 ? sharers : peers).slice(0, SHARERS_MAX);
+    const shared =
+      sharers.length > 0
+        ? `Only the fences separate this ring from other rings with the same label: ${nameList(sharers)}.`
+        : `Only the fences separate this ring from peers that send or accept the same label: ${nameList(peers)}.`;
     // If the other ring has copied this ring's unique label, then the other ring must change.
     const change = mayChange && !isUniqueLabel(label, facts.ring) ? recommendedChange(facts) : undefined;
-    return { state: 'needed', summary, reasons: [shared, ...reasons], change };
+    return { state: 'needed', summary, reasons: [shared, ...reasons], change, sharedWith };
   }
   if (otherLabel.length > 0) {
     const change = mayChange && isPlainLabel(label) ? labelChangeOf(label, facts.podLabels) : undefined;
@@ -151,12 +163,17 @@ function missingEvidence({ members, unreported }: HandoverFacts): string[] {
   return reasons;
 }
 
-function unfinishedMembers({ otherLabel, unverified, unknown }: Progress): string[] {
+function unfinishedMembers({ otherLabel, unverified, unconfirmed, unknown }: Progress): string[] {
   const reasons: string[] = [];
   if (otherLabel.length > 0) reasons.push(`The label is not set yet in ${namesOf(otherLabel)}.`);
   if (unverified.length > 0) {
     reasons.push(
       `The label is sent but not verified by ${namesOf(unverified)}. Set cluster_label_verification_disabled to false.`,
+    );
+  }
+  if (unconfirmed.length > 0) {
+    reasons.push(
+      `Label verification is not confirmed for ${namesOf(unconfirmed)}. An app is down or slow to respond, or its fence runs an earlier release.`,
     );
   }
   if (unknown.length > 0) reasons.push(`No gossip has shown the label of ${namesOf(unknown)} yet.`);
@@ -165,6 +182,9 @@ function unfinishedMembers({ otherLabel, unverified, unknown }: Progress): strin
 
 /** Returns why the fences cannot be removed although every gossiping member sets and verifies `label`. */
 function whyFencesMatter({ ring, members, adoptsLabel, verdict }: HandoverFacts, label: string): string[] {
+  const unchecked = members.filter(({ isIdle, unstoppedPeers }) => !isIdle && unstoppedPeers === undefined);
+  if (unchecked.length > 0)
+    return [`It is not known yet whether the label would stop all traffic that is rejected for ${namesOf(unchecked)}.`];
   // A fence above `observe` rejects a member that has lost its fence, unless that member sends the fence's own label.
   const translating = members.find(({ stage, ringLabel }) => stage !== 'observe' && textOf(ringLabel) !== label);
   if (translating === undefined) return verdict === 'own' ? [] : [NOT_HEALTHY];

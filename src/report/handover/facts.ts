@@ -7,6 +7,8 @@ import { escapeText, hexOf } from '../../core/protocol/codec/text.ts';
 
 /** Serf starts each member's metadata with this byte. So do the apps that embed Serf, such as Consul and Nomad. */
 const SERF_META_MAGIC = 0xff;
+/** One such peer is enough to keep the fences. A few more help to find their ring. */
+const PEERS_MAX = 5;
 
 export function memberFactsOf(fence: FenceState, name: string = fence.config.name): MemberFacts {
   const { config, app, adoption } = fence;
@@ -17,7 +19,10 @@ export function memberFactsOf(fence: FenceState, name: string = fence.config.nam
     ringLabel: hexOf(config.label),
     appLabel: app.learned && hexOf(app.learned.label),
     takesAny: app.learned?.takesAny === true,
+    verifiesLabel: fence.appLabel.verifiesLabel(),
+    unstoppedPeers: fence.unstoppedPeers.addresses()?.slice(0, PEERS_MAX),
     isIdle: adoption.unusedPort.isUnused(),
+    isDown: fence.path.appUp() === false || undefined,
     isSerf: gossip?.member(gossip.app() ?? '')?.meta[0] === SERF_META_MAGIC,
     whyUndetectable: whyUndetectable(fence),
   };

@@ -1,6 +1,8 @@
 /** The check of a cluster, from the API server's answers to the verdict on each ring. */
+
 import t from 'tap';
 import { surveyPods, withNamespaces } from '../../../src/modes/gateway/survey.ts';
+import { LABEL_CHANGE_RISK } from '../../../src/report/handover/app-settings.ts';
 import { matches } from '../../matches.ts';
 import {
   alertmanagerPod,
@@ -112,10 +114,10 @@ t.test('labels that protect nothing', async (t) => {
     pod.pages['3200/status/config'] = configOf('cluster_label: b', 'cluster_label_verification_disabled: true');
   e[0].pages['3200/status/config'] = '<html>';
   t.strictSame(await findings(t, { pods: [...a, ...b, ...c, ...d, ...e] }), [
-    'no_label: The cluster label is missing on a-1, so any other unlabelled ring can merge with this one.',
+    `no_label: The cluster label is missing on a-1, so any other unlabelled ring can merge with this one. ${LABEL_CHANGE_RISK}`,
     'verification_off: Cluster label verification is off on all of its members, so gossip from other rings is not rejected.',
-    "shared_label: Its cluster label 'copied' is also used by d.default, so the label does not keep these rings apart.",
-    "shared_label: Its cluster label 'copied' is also used by c.default, so the label does not keep these rings apart.",
+    `shared_label: Its cluster label 'copied' is also used by d.default, so the label does not keep these rings apart. ${LABEL_CHANGE_RISK}`,
+    `shared_label: Its cluster label 'copied' is also used by c.default, so the label does not keep these rings apart. ${LABEL_CHANGE_RISK}`,
     'unknown: The cluster label of all of its members could not be read.',
   ]);
 });

@@ -74,3 +74,18 @@ t.test('a problem counts for a user who may not list the gateways', async (t) =>
     { findings: [{ code: 'member_unreachable' }] },
   ]);
 });
+
+t.test("at enforce, the check repeats the GossipRing's decision about the fences", async (t) => {
+  const atEnforce = async (labelHandover: object) => {
+    const object = ringObject('a', 'enforce');
+    const gossiprings = [{ ...object, status: { ...object.status, labelHandover } }];
+    return (await check(t, { pods: [...ring('a', 2), GATEWAY], gossiprings })).rings[0];
+  };
+  const needed = { state: 'needed', summary: 'Needed.', reasons: ['Why.'], done: 2, total: 2 };
+  matches(t, await atEnforce(needed), { verdict: 'well', notes: ['Needed. Why.'] });
+  matches(t, await atEnforce({ ...needed, sharedWith: ['10.0.0.9'] }), {
+    verdict: 'shared_label',
+    findings: [{ text: 'Needed. Why.' }],
+    notes: [],
+  });
+});

@@ -91,6 +91,8 @@ export class MockNetwork implements Network {
   readonly fences = new Map<string, readonly AnsweredFence[]>();
   /** Connections to these addresses, or to these `ADDRESS:PORT` pairs, are neither accepted nor refused. */
   readonly silent = new Set<string>();
+  /** Whether the server keeps the connection open without responding to this request. */
+  stalls: (request: Uint8Array) => boolean = () => false;
   /** The destination of each connection and datagram, as `ADDRESS:PORT`. */
   readonly contacted: string[] = [];
   /** Called when a member responds to a datagram with a cluster label. */
@@ -111,7 +113,7 @@ export class MockNetwork implements Network {
     const destination = `${to.address}:${to.port}`;
     this.contacted.push(destination);
     const respond = this.#listenerAt(to);
-    const socket = new OneRequestSocket(respond);
+    const socket = new OneRequestSocket(respond, this.stalls);
     if (!this.silent.has(to.address) && !this.silent.has(destination)) {
       const refusal = Object.assign(new Error('connection refused'), { code: 'ECONNREFUSED' });
       process.nextTick(() => (respond === undefined ? socket.destroy(refusal) : socket.emit('connect')));
@@ -148,16 +150,18 @@ type Respond = (request: Uint8Array) => Uint8Array | undefined;
 /** The client's end of a connection whose server responds to the first write, and then closes. */
 class OneRequestSocket extends Duplex {
   #respond: Respond | undefined;
+  readonly #stalls: MockNetwork['stalls'];
 
-  constructor(respond: Respond | undefined) {
+  constructor(respond: Respond | undefined, stalls: MockNetwork['stalls']) {
     super();
+    this.#stalls = stalls;
     this.#respond = respond;
   }
 
   override _read(): void {}
 
   override _write(chunk: Buffer, _encoding: string, done: () => void): void {
-    if (this.#respond !== undefined) {
+    if (this.#respond !== undefined && !this.#stalls(chunk)) {
       const response = this.#respond(chunk);
       this.#respond = undefined;
       if (response !== undefined) this.push(response);

@@ -6,6 +6,7 @@ export class MockPath implements DataPath {
   state: 'new' | 'open' | 'draining' | 'stopped' = 'new';
   openStreams = 0;
   isAppListening = true;
+  listenerId = '1';
   hasKernelFallback = true;
   isSharedWithGateway = false;
   /** Why test traffic does not get through the nftables rules. */
@@ -38,6 +39,10 @@ export class MockPath implements DataPath {
 
   isPortClosed(): boolean {
     return !this.isAppListening;
+  }
+
+  appListenerId(): string | undefined {
+    return this.isAppListening ? this.listenerId : undefined;
   }
 
   hasHold(): boolean {

@@ -96,6 +96,8 @@ export function fenceState(change: StateChange = {}): { readonly fence: FenceSta
     labelModes: config.labelModes,
     env: { clock: createFakeClock(), stateFile: { problem: () => undefined } },
     app: { learned: undefined },
+    appLabel: { verifiesLabel: () => undefined },
+    unstoppedPeers: { addresses: () => undefined },
     context: {
       now: () => 1_000_000,
       admission: () => admission,

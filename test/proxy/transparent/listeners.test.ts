@@ -1,3 +1,4 @@
+import { fstatSync } from 'node:fs';
 import { type AddressInfo, createServer } from 'node:net';
 import { endianness } from 'node:os';
 import t from 'tap';
@@ -13,7 +14,9 @@ t.test('the kernel tells who listens', { skip }, async (t) => {
     const server = createServer();
     await new Promise<void>((resolve) => server.listen(0, host, resolve));
     const { port } = server.address() as AddressInfo;
-    t.strictSame(listenersOn(calls, port), [{ address: host, port, uid: process.getuid?.(), isFull: false }], host);
+    const { ino: inode } = fstatSync((server as unknown as { _handle: { fd: number } })._handle.fd);
+    const expected = { address: host, port, uid: process.getuid?.(), inode, isFull: false };
+    t.strictSame(listenersOn(calls, port), [expected], host);
     await new Promise((resolve) => server.close(resolve));
     t.strictSame(listenersOn(calls, port), []);
   }

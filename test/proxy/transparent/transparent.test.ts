@@ -13,12 +13,12 @@ import { startRecorder, until } from '../sockets.ts';
 t.test('the app is found in the socket tables of the kernel', async (t) => {
   const head = '  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode';
   const row = (local: string, state: string, uid: number) =>
-    `   0: ${local} 00000000:0000 ${state} 00000000:00000000 00:00000000 00000000 ${uid}        0 1 1 0 100 0 0 10 0`;
+    `   0: ${local} 00000000:0000 ${state} 00000000:00000000 00:00000000 00000000 ${uid}        0 4711 1 0 100 0 0 10 0`;
   const v6 = '00000000000000000000000001000000:1F0A';
   const found = (...rows: string[]) => listenersIn([head, ...rows].join('\n'), 7946);
   t.strictSame(found(row('0200090A:1F0A', '0A', 0), row(v6, '0A', 65_534)), [
-    { address: '10.9.0.2', port: 7946, uid: 0 },
-    { address: '::1', port: 7946, uid: 65_534 },
+    { address: '10.9.0.2', port: 7946, uid: 0, inode: 4711 },
+    { address: '::1', port: 7946, uid: 65_534, inode: 4711 },
   ]);
   t.strictSame(found(row('00000000:1F0A', '01', 0)), [], 'a connection is no listener');
   t.strictSame(found(row('00000000:1F0B', '0A', 0)), [], 'another port');

@@ -162,7 +162,16 @@ const SAMPLES: { readonly [Code in FindingCode]: readonly FactsOf<Code>[] } = {
   stale_destination: [{ who: 'ingester-1 10.0.0.1', left: 'was removed from DNS', agoMs: 60_000, more: 1 }],
   marks_missing: [{ who: 'vm-1 10.7.0.1', losses: [DETAIL] }],
   gateways_gone: [DETAIL],
-  labels_differ: [DETAIL],
+  labels_differ: [
+    {
+      ring: 'tempo.prod',
+      parts: [
+        { label: '', who: ['ingester-0', 'ingester-1'] },
+        { label: 'new', who: ['ingester-2'] },
+      ],
+      who: ['ingester-0', 'ingester-1', 'ingester-2'],
+    },
+  ],
   no_label: [DETAIL],
   verification_off: [DETAIL],
   protection_unknown: [DETAIL],

@@ -38,9 +38,9 @@ t.test('the change is a value of the chart, which the manual lists too', async (
     decide([UNLABELLED], { podLabels, adoptsLabel: 'never' }).change?.helmFlag;
   for (const [labels, word] of [
     [grafana('tempo'), 'tempo.structuredConfig.memberlist.cluster_label'],
-    [grafana('loki'), 'loki.extraMemberlistConfig.cluster_label'],
+    [grafana('loki'), 'loki.structuredConfig.memberlist.cluster_label'],
     [grafana('mimir'), 'mimir.structuredConfig.memberlist.cluster_label'],
-    [grafana('cortex'), 'config.memberlist.cluster_label'],
+    [{ [NAME]: 'grafana' }, "'grafana\\.ini.unified_alerting.ha_label'"],
     [{ [NAME]: 'pyroscope' }, "'pyroscope.extraArgs.memberlist\\.cluster-label'"],
     [{ [NAME]: 'alertmanager' }, "'extraArgs.cluster\\.label'"],
     [operated, 'alertmanager.alertmanagerSpec.clusterLabel'],
@@ -49,7 +49,18 @@ t.test('the change is a value of the chart, which the manual lists too', async (
     t.ok(page.includes(`\`${word.replaceAll("'", '')}\``), word);
   }
   t.equal(flagOf({ [NAME]: 'tempo' }), undefined, "Tempo's operator");
-  t.equal(flagOf(grafana('cortex'), grafana('mimir')), undefined, 'two charts in one ring');
+  t.equal(flagOf(grafana('loki'), grafana('mimir')), undefined, 'two charts in one ring');
+});
+
+t.test('no setting is offered that an app does not have', async (t) => {
+  for (const [labels, summary] of [
+    [{ [NAME]: 'cortex' }, /Cortex cannot/],
+    [{ app: 'weaviate' }, /Weaviate cannot/],
+  ] as const) {
+    const handover = decide([UNLABELLED], { podLabels: [{ [NAME]: 'mimir' }, labels] });
+    matches(t, handover, { state: 'unsupported', summary });
+    t.equal(handover.change, undefined);
+  }
 });
 
 t.test('no change is offered unless its prerequisites hold', async (t) => {
@@ -87,7 +98,10 @@ t.test('the fences are removable only if nothing needs them', async (t) => {
   matches(t, decide([DONE]), { state: 'removable', done: 1, total: 1, reasons: [] });
   const other = { ...DONE, name: 'b' };
   const cases: readonly [LabelHandover, RegExp][] = [
-    [decide([DONE, { ...other, takesAny: true }]), /sent but not verified by b\./],
+    [decide([DONE, { ...other, verifiesLabel: false }]), /sent but not verified by b\./],
+    [decide([DONE, { ...other, verifiesLabel: undefined }]), /verification is not confirmed for b\./],
+    [decide([DONE, { ...other, unstoppedPeers: undefined }]), /not known yet .* rejected for b\./],
+    [decide([DONE, { ...other, unstoppedPeers: ['10.0.0.9'] }]), /accept the same label: 10\.0\.0\.9\./],
     [decide([DONE, { ...other, appLabel: undefined }]), /No gossip has shown the label of b/],
     [decide([DONE, { ...other, whyUndetectable: 'of this' }]), /label of b cannot be detected/],
     [decide([DONE], { unreported: ['b'] }), /^No report for b\./],

@@ -8,5 +8,6 @@ export const RING = 'tempo.prod';
 /** A member at `enforce`, whose app sets `appLabel` and whose fence uses `ringLabel`. */
 export function member(name: string, appLabel: string, ringLabel = RING): MemberFacts {
   const labels = { appLabel: hexOf(appLabel), ringLabel: hexOf(ringLabel) };
-  return { name, stage: 'enforce', ...labels, takesAny: false, isIdle: false, isSerf: false };
+  const evidence = appLabel === '' ? {} : { verifiesLabel: true, unstoppedPeers: [] };
+  return { name, stage: 'enforce', ...labels, ...evidence, takesAny: false, isIdle: false, isSerf: false };
 }

@@ -137,6 +137,10 @@ export class MemoryPath implements DataPath {
     return this.isPortClosed();
   }
 
+  appListenerId(): string | undefined {
+    return this.#sandbox.listenerId(GOSSIP_PORT);
+  }
+
   hasHold(): boolean {
     return this.#sandbox.hasRules;
   }

@@ -38,6 +38,7 @@ export class Host {
   readonly #listeners = new Map<number, Listener>();
   readonly #receivers = new Map<number, Receiver>();
   #nextPort = FIRST_EPHEMERAL_PORT;
+  readonly #listenCounts = new Map<number, number>();
 
   constructor(network: PodNetwork, address: string) {
     this.network = network;
@@ -56,7 +57,13 @@ export class Host {
 
   /** Opens a TCP port until the returned function is called, or the process dies. */
   listen(port: number, listener: Listener): () => void {
+    this.#listenCounts.set(port, (this.#listenCounts.get(port) ?? 0) + 1);
     return occupy(this.#listeners, port, listener);
+  }
+
+  /** Stands for the inode of the listening socket. */
+  listenerId(port: number): string | undefined {
+    return this.listens(port) ? String(this.#listenCounts.get(port)) : undefined;
   }
 
   /** Opens a UDP port until the returned function is called, or the process dies. */

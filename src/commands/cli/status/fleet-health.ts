@@ -6,13 +6,15 @@
 import { oneLine } from '../../../base/process/exit.ts';
 import type { AdoptionFence } from '../../../control/api/adoption.ts';
 import { type BriefHandoverFacts, briefOverviewSchema } from '../../../control/api/overview.ts';
-import { isIntact, readResponse } from '../../../control/api/read.ts';
+import { isComplete, isIntact, readResponse } from '../../../control/api/read.ts';
 import type { ReportedSignal } from '../../../control/api/summaries.ts';
 import type { Overview, RingOverview, Verdict } from '../../../report/admin/overview/model.ts';
-import { overallVerdict } from '../../../report/admin/overview/verdict.ts';
+import { headlineOf, overallVerdict } from '../../../report/admin/overview/verdict.ts';
 import { verdictKindOf, worstFirst } from '../../../report/findings/finding.ts';
+import { withFindings } from '../../../report/findings/signals/explain.ts';
 import { combineSignals } from '../../../report/findings/signals/signal.ts';
 import { sentences } from '../../../report/findings/words.ts';
+import { labelSplitFinding } from '../../../report/handover/label-split.ts';
 import { handoverWithoutLeader } from '../../../report/handover/without-leader.ts';
 import { needsAttention } from '../../../report/page/signal-text.ts';
 import { AdminRefusal, adminAt, askEach, callAdmin, whyUnanswered } from '../client/admin.ts';
@@ -79,8 +81,20 @@ export async function ringOfFleet(ring: RingOverview, peers: readonly FleetPeer[
   });
   reports.sort((a, b) => worstFirst(a.verdict, b.verdict) || a.name.localeCompare(b.name));
   const signals = combineSignals([signalsOf(ring), ...reports.map(({ signals }) => signals)]);
-  const combined = { ...ring, verdict: worstVerdict(ring.verdict, reports), signals };
+  const combined = withLabelSplit({ ...ring, verdict: worstVerdict(ring.verdict, reports), signals }, reports);
   return { combined: { ...combined, labelHandover: handoverOfFleet(combined, reports) }, missing: missing.sort() };
+}
+
+/** No single fence knows the labels of all apps. */
+function withLabelSplit(ring: RingOverview, reports: readonly PeerReport[]): RingOverview {
+  const members = [ring, ...reports].flatMap(({ handoverFacts }) =>
+    handoverFacts !== undefined && isIntact(handoverFacts) ? handoverFacts.members : [],
+  );
+  const split = labelSplitFinding(ring.id, members);
+  if (split === undefined) return ring;
+  const verdict = headlineOf([split]);
+  const signals = signalsOf(ring).map((signal) => withFindings(signal, [split]));
+  return { ...ring, signals, verdict: worstFirst(verdict, ring.verdict) < 0 ? verdict : ring.verdict };
 }
 
 function handoverOfFleet(ring: RingOverview, reports: readonly PeerReport[]): RingOverview['labelHandover'] {
@@ -103,20 +117,25 @@ function worstVerdict(own: Verdict, reports: readonly PeerReport[]): Verdict {
   return { ...worst.verdict, text: sentences(worst.verdict.text, `Reported by the fence of ${worst.name}.`) };
 }
 
-/** Returns nothing if the process has no fence in the ring, as after its address was reused. */
+/**
+ * Returns nothing if the process has no fence in the ring, as after its address was reused. Rejects if the response
+ * does not show whether it has one.
+ */
 async function askPeer({ name, admin, address }: FleetPeer, ring: string): Promise<PeerReport[]> {
   // The token is not sent, because the address comes from gossip.
   const answer = await callAdmin({ admin, path: '/api/v1/overview?brief=true', timeoutMs: TIMEOUT_MS });
-  const { rings = [] } = readResponse(briefOverviewSchema, answer) ?? {};
-  return rings
-    .filter(({ id }) => id === ring)
-    .map(({ verdict, signals = [], handoverFacts }) => ({
-      name,
-      address,
-      verdict: { ...verdict, kind: verdictKindOf(verdict.kind) },
-      signals,
-      handoverFacts,
-    }));
+  const { rings } = readResponse(briefOverviewSchema, answer) ?? {};
+  const own = rings?.filter(({ id }) => id === ring) ?? [];
+  const isValid =
+    own.length > 0 ? own.every(({ verdict }) => isIntact(verdict)) : rings !== undefined && isComplete(rings);
+  if (!isValid) throw new Error('its response is invalid');
+  return own.map(({ verdict, signals = [], handoverFacts }) => ({
+    name,
+    address,
+    verdict: { ...verdict, kind: verdictKindOf(verdict.kind) },
+    signals,
+    handoverFacts,
+  }));
 }
 
 /** Returns the members whose fences run in other processes, assuming that those use the same port as `admin`. */

@@ -45,7 +45,7 @@ function section(title: string, keys: number, heads: readonly string[], rows: re
 function verdictLines(report: Report): Block[] {
   const { findings, observations, labels } = report;
   const unlabelled =
-    'No cluster labels: nothing in this gossip identifies its ring. Give each ring a label (docs/operate/stages.md).';
+    'No cluster labels: nothing in this gossip identifies its ring. Fences can add one without splitting the ring (docs/operate/stages.md).';
   const hasMerged = findings.some(({ kind }) => kind === 'rings_merged' || kind === 'merged_tuple');
   return [
     headline(report),

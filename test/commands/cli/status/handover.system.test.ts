@@ -15,7 +15,12 @@ function sidecar(app: number, appLabel: string): FenceState {
   const fed = fedFence({ app, addressOf, settings: { admit: { cidrs: ['127.0.0.0/24'] } } });
   fed.pass(60_000);
   const fence = changed(fed, { config: { learnedModes: ['sends', 'takes', 'wire'] } });
-  return { ...fence, app: { learned: { label: Buffer.from(appLabel), wire: 'own' } } };
+  return {
+    ...fence,
+    app: { learned: { label: Buffer.from(appLabel), wire: 'own' } },
+    appLabel: { verifiesLabel: () => appLabel !== '' || undefined },
+    unstoppedPeers: { addresses: () => [] },
+  };
 }
 
 /** Starts a sidecar for each label. Returns a function that runs `status` at the first one. */

@@ -1,0 +1,37 @@
+/** `status --fleet` among sidecars, whose admin APIs are mocks on loopback. */
+import { once } from 'node:events';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import t, { type Test } from 'tap';
+import { ringOfFleet } from '../../../../src/commands/cli/status/fleet-health.ts';
+import type { MemberFacts } from '../../../../src/control/api/handover-facts.ts';
+import { matches } from '../../../matches.ts';
+import { processOf } from '../../../report/admin/helpers.ts';
+import { overviewAt, troubledFence } from '../../../report/findings/scenes.ts';
+import { member } from '../../../report/handover/kit.ts';
+
+const [RING] = (await overviewAt(processOf(troubledFence('observe', [])))).rings;
+const factsOf = (one: MemberFacts) => ({ members: [{ ...one, stage: 'observe' }], adoptsLabel: true, others: [] });
+
+async function combine(t: Test, response: object, local = member('a', '')) {
+  const server = createServer((_, out) => out.end(JSON.stringify(response))).listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  t.teardown(() => server.close().closeAllConnections());
+  const admin = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const peer = { name: 'b', address: '127.0.0.1', admin, mustRespond: true };
+  return ringOfFleet({ ...RING, handoverFacts: factsOf(local) } as never, [peer]);
+}
+
+t.test('an invalid response counts as missing', async (t) => {
+  for (const response of [{}, { rings: [{ id: RING?.id, verdict: 7 }] }, { rings: [{ id: RING?.id, verdict: {} }] }])
+    matches(t, (await combine(t, response)).missing, [/^NO RESPONSE from b .*invalid/]);
+  t.strictSame((await combine(t, { rings: [] })).missing, [], 'a process without the ring');
+});
+
+t.test('apps that disagree about their label at observe are split', async (t) => {
+  const verdictWith = async (peer: MemberFacts) =>
+    (await combine(t, { rings: [{ ...RING, handoverFacts: factsOf(peer) }] })).combined.verdict;
+  matches(t, await verdictWith(member('b', 'new')), { kind: 'split', text: /^No label: a\. Label "new": b\./ });
+  for (const harmless of [{ appLabel: '' }, { verifiesLabel: false }, { isDown: true }, { isIdle: true }])
+    t.not((await verdictWith({ ...member('b', 'new'), ...harmless })).kind, 'split', JSON.stringify(harmless));
+});
