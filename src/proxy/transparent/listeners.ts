@@ -21,7 +21,9 @@ const NLMSG_DONE = 3;
 const HEADER_BYTES = 16;
 const REQUEST_BYTES = HEADER_BYTES + 56;
 const IPPROTO_TCP = 6;
-const LISTENING = 1 << 10;
+const IPPROTO_UDP = 17;
+/** The socket states to ask for. A UDP socket that receives from anyone has the state TCP_CLOSE. */
+const STATES = { [IPPROTO_TCP]: 1 << 10, [IPPROTO_UDP]: 1 << 7 } as const;
 /** Offsets from the start of a message. */
 const PORT_AT = HEADER_BYTES + 4;
 const ADDRESS_AT = HEADER_BYTES + 8;
@@ -44,23 +46,41 @@ export interface Listener {
 
 /** Returns the sockets that listen on `port` in the network namespace of `calls`, or undefined if the query fails. */
 export function listenersOn(calls: Syscalls, port: number): readonly Listener[] | undefined {
-  const listeners: Listener[] = [];
-  for (const family of [AF_INET, AF_INET6]) {
-    const found = ask(calls, family, port);
-    if (found === undefined) return undefined;
-    listeners.push(...found);
-  }
-  return listeners;
+  return socketsOn(calls, IPPROTO_TCP, port)?.map(readListener);
 }
 
-function ask(calls: Syscalls, family: number, port: number): readonly Listener[] | undefined {
+/**
+ * Returns the inodes of the sockets on `port` that have a connection or a datagram waiting for their program. A kernel
+ * without the module udp_diag reports only connections.
+ */
+export function backloggedSocketsOn(calls: Syscalls, port: number): readonly number[] {
+  return ([IPPROTO_TCP, IPPROTO_UDP] as const)
+    .flatMap((protocol) => socketsOn(calls, protocol, port) ?? [])
+    .filter((message) => message.readUInt32LE(QUEUED_AT) > 0)
+    .map((message) => message.readUInt32LE(INODE_AT));
+}
+
+type Protocol = keyof typeof STATES;
+
+/** Returns one inet_diag_msg for each socket. */
+function socketsOn(calls: Syscalls, protocol: Protocol, port: number): readonly Buffer[] | undefined {
+  const sockets: Buffer[] = [];
+  for (const family of [AF_INET, AF_INET6]) {
+    const found = ask(calls, family, protocol, port);
+    if (found === undefined) return undefined;
+    sockets.push(...found);
+  }
+  return sockets;
+}
+
+function ask(calls: Syscalls, family: number, protocol: Protocol, port: number): readonly Buffer[] | undefined {
   const request = Buffer.alloc(REQUEST_BYTES);
   request.writeUInt32LE(REQUEST_BYTES, 0);
   request.writeUInt16LE(SOCK_DIAG_BY_FAMILY, 4);
   request.writeUInt16LE(REQUEST_DUMP, 6);
   request.writeUInt8(family, HEADER_BYTES);
-  request.writeUInt8(IPPROTO_TCP, HEADER_BYTES + 1);
-  request.writeUInt32LE(LISTENING, HEADER_BYTES + 4);
+  request.writeUInt8(protocol, HEADER_BYTES + 1);
+  request.writeUInt32LE(STATES[protocol], HEADER_BYTES + 4);
   request.writeUInt16BE(port, HEADER_BYTES + 8);
   let fd = -1;
   try {
@@ -75,20 +95,20 @@ function ask(calls: Syscalls, family: number, port: number): readonly Listener[]
 }
 
 /**
- * Reads the listeners from the kernel's response, or returns undefined on an error. This never has to wait, because the
+ * Reads the sockets from the kernel's response, or returns undefined on an error. This never has to wait, because the
  * kernel has the next part of the response ready whenever `recv` is called.
  */
-function readAnswer(calls: Syscalls, fd: number): readonly Listener[] | undefined {
-  const listeners: Listener[] = [];
+function readAnswer(calls: Syscalls, fd: number): readonly Buffer[] | undefined {
+  const sockets: Buffer[] = [];
   for (;;) {
     const size = calls.recv(fd, calls.address(answer), answer.length);
     if (size <= 0) return undefined;
     for (let at = 0; at + HEADER_BYTES <= size; ) {
       const length = answer.readUInt32LE(at);
       const type = answer.readUInt16LE(at + 4);
-      if (type === NLMSG_DONE) return listeners;
+      if (type === NLMSG_DONE) return sockets;
       if (type === NLMSG_ERROR || length < HEADER_BYTES) return undefined;
-      if (type === SOCK_DIAG_BY_FAMILY) listeners.push(readListener(answer.subarray(at, at + length)));
+      if (type === SOCK_DIAG_BY_FAMILY) sockets.push(Buffer.from(answer.subarray(at, at + length)));
       at += (length + 3) & ~3;
     }
   }

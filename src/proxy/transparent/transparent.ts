@@ -14,6 +14,7 @@ import { type Absence, type Cut, type DataPath, type FenceContext, type OpenCoun
 import { OWN_NETWORK } from '../network.ts';
 import { AppCheck } from './app-check.ts';
 import { watchForMissingHold } from './hold/missing-hold.ts';
+import { SharedPortWatch } from './hold/shared-ports.ts';
 import { type BypassWatch, watchBypass } from './kernel/bypass.ts';
 import { createDeliveryTest, watchDelivery } from './kernel/delivery.ts';
 import { HOST_LAYOUT } from './kernel/layout.ts';
@@ -21,7 +22,7 @@ import { PortWatch, takenText } from './kernel/port-watch.ts';
 import { PROBE_EVERY_MS } from './kernel/port-watch-rules.ts';
 import { hasSecondGateway, proveRules } from './kernel/proof.ts';
 import { uidOfUser } from './kernel/users.ts';
-import { listenersOn } from './listeners.ts';
+import { backloggedSocketsOn, listenersOn } from './listeners.ts';
 import type { TransparentOptions } from './options.ts';
 import { takeNetRaw } from './sockets.ts';
 import { type Family, inNamespace, loadSyscalls, type Syscalls } from './syscalls.ts';
@@ -60,6 +61,9 @@ export async function hostOptions(user: string | number): Promise<Pick<Transpare
   return { appUid: await uidOfUser(user), marks: HOST_LAYOUT.marks };
 }
 
+/** All fences of a gateway share one watch, which bounds its cost. */
+const sharedPorts = new SharedPortWatch(SYSTEM_CLOCK);
+
 /** Creates the data path for transparent mode. It opens nothing until `start` is called. */
 export function createTransparentPath(
   context: FenceContext,
@@ -80,6 +84,7 @@ export function createTransparentPath(
   let stopDeliveryTests = () => {};
   let blockage: string | undefined;
   let stopPortWatch = () => {};
+  let stopSharedPortWatch = () => {};
   let isTaken = false;
   const members = (): readonly string[] => {
     const { admission, addresses } = worker.rules();
@@ -123,6 +128,7 @@ export function createTransparentPath(
     stopAppChecks();
     stopDeliveryTests();
     stopPortWatch();
+    stopSharedPortWatch();
     bypass?.stop();
     const cutHere = nodeStreams?.stop() ?? 0;
     const open = fence;
@@ -158,6 +164,14 @@ export function createTransparentPath(
         throw error;
       }
       stopAppChecks = app.start(SYSTEM_CLOCK);
+      const calls = appCalls;
+      if (calls.sharesPorts && options.hold !== undefined && fence !== undefined) {
+        stopSharedPortWatch = sharedPorts.add({
+          isShared: () => hasSecondGateway({ ...options, calls, families }),
+          backlogged: () => backloggedSocketsOn(calls, options.proxyPort),
+          setYielding: (isYielding) => status.set(STATUS.isBlocked, Number(isYielding)),
+        });
+      }
       // The remaining checks do not run in a gateway. A gateway detects other programs on its pods' gossip ports
       // separately. It does not read the kernel's counters of dropped packets (kernel/bypass.ts), because each read
       // starts a child process.

@@ -145,7 +145,10 @@ export const STATUS = {
    * down.
    */
   hasHold: 6,
-  /** 1 while another program prevents the fence from forwarding gossip (kernel/delivery.ts). */
+  /**
+   * 1 while another program prevents the fence from forwarding gossip: a firewall (kernel/delivery.ts), or a stalled
+   * gateway (hold/shared-ports.ts).
+   */
   isBlocked: 7,
 } as const;
 
