@@ -232,6 +232,11 @@ t.test(
   },
 );
 
+t.test('the whole manual has fewer than 50,000 words', async (t) => {
+  const words = PAGES.filter((page) => page.startsWith('docs/')).reduce((sum, page) => sum + wordsOf(page), 0);
+  t.ok(words < 50_000, `the manual has ${words} words`);
+});
+
 t.test('commands have what they need to work as printed', async (t) => {
   const instructions = PAGES.filter((page) => /^docs\/(start|install|operate|oncall)\//.test(page));
   for (const page of instructions) {
