@@ -29,11 +29,6 @@ export function keepStart(text: string, max: number): string {
   return text.length > max ? `${text.slice(0, max - 1)}…` : text;
 }
 
-/** Shortens text at its start, because pod names differ at their end. */
-export function keepEnd(text: string, max: number): string {
-  return text.length > max ? `…${text.slice(1 - max)}` : text;
-}
-
 const LABEL_WORDS = { own: 'own label', foreign: 'foreign label', none: 'no label', mixed: 'shared address' } as const;
 
 export function labelWords(state: PeerRow['labelState']): string {

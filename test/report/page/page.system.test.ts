@@ -321,6 +321,42 @@ t.test('1,000 members are drawn, sorted and searched, and an update keeps focus 
   t.strictSame(await page.locator('#peers td:first-child').allTextContents(), ['127.63.0.1']);
 });
 
+/** Names as Loki's chart and memberlist generate them: StatefulSet pods in three zones, and Deployment pods. */
+function lokiName(i: number): string {
+  const suffix = (0x5c1f09aa + i * 0x1234567).toString(16);
+  const id = `x${'bcdfghjk'[i % 8]}${'24567'[i % 5]}9p`;
+  if (i % 4 === 1) return `loki-${i % 8 === 1 ? 'distributor' : 'query-frontend'}-6d8f7c9b54-${id}-${suffix}`;
+  return `loki-ingester-zone-${'abc'[i % 3]}-${Math.floor(i / 3)}-${suffix}`;
+}
+
+const OVERLAPPING_TEXTS = `[...document.querySelectorAll('.drawing text, .member-names bdi')]
+  .map((one) => ({ text: one.textContent, box: one.getBoundingClientRect() }))
+  .filter(({ box: a }, i, all) => all.some(({ box: b }, j) =>
+    i !== j && a.left < b.right && b.left < a.right && a.top < b.bottom && b.top < a.bottom))
+  .map(({ text }) => text)`;
+
+t.test('the drawing names real pods, and its texts do not overlap', { skip }, async (t) => {
+  const sizes = [3, 4, 8, 13, 40];
+  const settings = { admit: { cidrs: ['127.62.0.0/16'] } };
+  const fences = await runFences(t, Object.fromEntries(sizes.map((size) => [`loki.of${size}`, settings])));
+  const { page, sees, audit } = await open(t, fences.url);
+  for (const size of sizes) {
+    const members = membersOf('', 62, size).map((member, i) => ({ ...member, name: lokiName(i) }));
+    await fences.tell(`loki.of${size}`, members);
+    await page.getByRole('button', { name: `loki.of${size}`, exact: true }).click();
+    await sees('#members h2', new RegExp(`^Members ${size}$`));
+    const names = (await page.locator('figure').textContent())?.match(
+      /ingester-zone-.-\d+|(distributor|frontend)-x..9p/g,
+    );
+    t.equal(new Set(names).size, size, `${size} members have distinct names`);
+    for (const width of [360, DESKTOP.width]) {
+      await page.setViewportSize({ ...DESKTOP, width });
+      t.strictSame(await page.evaluate(OVERLAPPING_TEXTS), [], `${size} members at ${width} px`);
+    }
+    if (size === 40) await audit(`pod-names-${size}`);
+  }
+});
+
 t.test('of many rings the worst is open, and hostile names and labels stay text', { skip }, async (t) => {
   const clusters = ['loki', 'mimir', 'pyroscope', 'tempo'].flatMap((app) => [`${app}.dev`, `${app}.prod`]);
   const settings = { admit: { cidrs: ['127.62.0.0/16'] } };

@@ -2,15 +2,16 @@
 import type { VNode } from 'preact';
 import { useMemo } from 'preact/hooks';
 import type { MemberRow, OutsideCluster, RingOverview } from '../../admin/overview/model.ts';
-import { groupedCount, groupedNumber, keepEnd, keepStart, labelWords } from '../format.ts';
+import { groupedCount, groupedNumber, keepStart } from '../format.ts';
 import { OUTLINES } from '../parts/icon.tsx';
+import type { Captions } from './captions.ts';
 import {
-  CAPTION_CHARS_MAX,
   captionAt,
   FENCE_RADIUS,
   fencePath,
   HALF,
   LINE_HEIGHT,
+  numberAt,
   type Point,
   pointAt,
   seatingOf,
@@ -18,8 +19,6 @@ import {
 } from './geometry.ts';
 import { markOf, memberKey } from './marks.ts';
 
-/** Names are drawn for up to this many members. More would not fit. */
-const CAPTIONS_MAX = 8;
 export const CORNERS = 4;
 const CORNER = { diamondsMax: 6, diamondRadius: 6, step: 0.13, labelCharsMax: 24 } as const;
 
@@ -27,13 +26,13 @@ interface DrawingProps {
   readonly ring: RingOverview;
   /** The alive members, with foreign members last. */
   readonly members: readonly MemberRow[];
+  readonly captions: Captions;
 }
 
-export function Drawing({ ring: { living, ladder, outsideClusters }, members }: DrawingProps): VNode {
+export function Drawing({ ring: { living, ladder, outsideClusters }, members, captions }: DrawingProps): VNode {
   const { seats, dotRadius } = useMemo(() => seatingOf(members.length), [members.length]);
   const seated = seats.flatMap((seat, i) => (members[i] === undefined ? [] : { seat, member: members[i] }));
   const foreignCount = members.filter(({ belongs }) => belongs === 'foreign').length;
-  const hasCaptions = members.length > 0 && members.length <= CAPTIONS_MAX;
   return (
     <svg
       class="drawing"
@@ -44,8 +43,16 @@ export function Drawing({ ring: { living, ladder, outsideClusters }, members }: 
       <path class="fence own" data-line={ladder.stage} d={fencePath(members.length, foreignCount)} />
       <g stroke-width={dotRadius / 4}>{seated.map(({ member, seat }) => dotOf(member, seat, dotRadius))}</g>
       {seated.map(({ member, seat }) => member.local && holeOf(member, seat, dotRadius))}
-      {hasCaptions ? (
-        seated.map(({ member, seat }) => <Caption key={memberKey(member)} member={member} seat={seat} />)
+      {captions.numbered.length > 0 &&
+        seated.map(({ member, seat }, i) => (
+          <text key={memberKey(member)} class="number" {...numberAt(seat, dotRadius)} text-anchor="middle">
+            {i + 1}
+          </text>
+        ))}
+      {captions.inline.length > 0 ? (
+        seated.map(({ member, seat }, i) => (
+          <Caption key={memberKey(member)} lines={captions.inline[i] ?? []} seat={seat} />
+        ))
       ) : (
         <text class="total" y={8} text-anchor="middle">
           {living.total === 0 ? '?' : groupedNumber(living.total)}
@@ -71,16 +78,15 @@ function holeOf(member: MemberRow, { x, y }: Point, radius: number): VNode {
   return <circle key={memberKey(member)} cx={x} cy={y} r={0.4 * radius} />;
 }
 
-function Caption({ member, seat }: { readonly member: MemberRow; readonly seat: Point }): VNode {
-  const { name, zone, state, labelState } = member;
-  const details = [zone ?? '', state === 'alive' ? labelWords(labelState) : state].filter(Boolean);
-  const { x, y, anchor } = captionAt(seat, 1 + details.length);
+function Caption({ lines, seat }: { readonly lines: readonly string[]; readonly seat: Point }): VNode {
+  const [name, ...details] = lines;
+  const { x, y, anchor } = captionAt(seat, lines.length);
   return (
     <text x={x} y={y} text-anchor={anchor}>
-      {keepEnd(name, CAPTION_CHARS_MAX)}
+      {name}
       {details.map((detail) => (
         <tspan key={detail} x={x} dy={LINE_HEIGHT}>
-          {keepEnd(detail, CAPTION_CHARS_MAX)}
+          {detail}
         </tspan>
       ))}
     </text>

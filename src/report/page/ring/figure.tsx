@@ -4,14 +4,21 @@ import { useMemo, useState } from 'preact/hooks';
 import type { MemberRow, RingOverview } from '../../admin/overview/model.ts';
 import { groupedCount, groupedNumber, labelWords } from '../format.ts';
 import { FOREIGN_TRAFFIC_ICONS, Icon } from '../parts/icon.tsx';
-import { Who } from '../parts/text.tsx';
+import { Name, Who } from '../parts/text.tsx';
+import { captionsOf } from './captions.ts';
 import { CORNERS, Drawing } from './drawing.tsx';
 import { MARKS, markOf, memberKey } from './marks.ts';
+
+const NATURAL_ORDER = new Intl.Collator('en', { numeric: true });
 
 export function Figure({ ring, onPick }: { readonly ring: RingOverview; onPick(name: string): void }): VNode {
   const [pointedKey, setPointedKey] = useState<string | null>(null);
   const members = useMemo(() => inSeatOrder(ring.members.rows), [ring]);
-  const drawing = useMemo(() => <Drawing ring={ring} members={members} />, [ring, members]);
+  const captions = useMemo(() => captionsOf(members), [members]);
+  const drawing = useMemo(
+    () => <Drawing ring={ring} members={members} captions={captions} />,
+    [ring, members, captions],
+  );
   const pointed = members.find((member) => memberKey(member) === pointedKey);
   return (
     // biome-ignore lint/a11y/useKeyWithClickEvents: a click only fills the search field, which the keyboard reaches
@@ -23,6 +30,15 @@ export function Figure({ ring, onPick }: { readonly ring: RingOverview; onPick(n
       {drawing}
       <figcaption>
         <Legend ring={ring} members={members} />
+        {captions.numbered.length > 0 && (
+          <ol class="member-names">
+            {members.map((member, i) => (
+              <li key={memberKey(member)} class={markOf(member).tone}>
+                <Name text={captions.numbered[i] ?? ''} />
+              </li>
+            ))}
+          </ol>
+        )}
         {pointed && (
           <p class="pointed">
             <Who {...pointed} />
@@ -45,7 +61,7 @@ function inSeatOrder(rows: readonly MemberRow[]): MemberRow[] {
   return rows
     .filter(({ state }) => state === 'alive' || state === 'suspect')
     .map((member) => ({ member, place: `${sideOf(member)} ${member.cluster} ${member.zone} ${memberKey(member)}` }))
-    .sort((a, b) => (a.place < b.place ? -1 : 1))
+    .sort((a, b) => NATURAL_ORDER.compare(a.place, b.place))
     .map(({ member }) => member);
 }
 

@@ -80,9 +80,12 @@ export function fencePath(members: number, foreignCount: number): string {
 
 export const LINE_HEIGHT = 14;
 const CAPTION_GAP = 17;
-const CAPTION_WIDTH = 112;
+/** The width of a character in the monospace font. The other font is narrower on average. */
 const CHAR_WIDTH = 7.3;
-export const CAPTION_CHARS_MAX = Math.floor(CAPTION_WIDTH / CHAR_WIDTH);
+/** How far a line of text reaches above its baseline. */
+const ASCENT = 11;
+/** The numbers of more members would touch each other. */
+export const NUMBERED_MAX = 40;
 
 /**
  * Returns the position of the first line of a caption with `lines` lines. The caption is placed next to its dot, on the
@@ -95,4 +98,46 @@ export function captionAt({ x, y }: Point, lines: number): Point & { readonly an
   }
   const inside = Math.sign(x) * Math.min(Math.abs(x), FENCE_RADIUS / 2);
   return { x: inside, y: y < 0 ? y + CAPTION_GAP + 9 : y - CAPTION_GAP - height, anchor: 'middle' };
+}
+
+/** Returns the position of a member's number, which is centred between its dot and the centre. */
+export function numberAt({ x, y }: Point, dotRadius: number): Point {
+  const scale = 1 - (dotRadius + 11) / Math.hypot(x, y);
+  return { x: x * scale, y: y * scale + 4 };
+}
+
+interface Box {
+  readonly left: number;
+  readonly right: number;
+  readonly top: number;
+  readonly bottom: number;
+}
+
+/** Whether each caption stays inside the fence, and clear of the dots and the other captions. */
+export function captionsFit({ seats, dotRadius }: Seating, captions: readonly (readonly string[])[]): boolean {
+  const texts = seats.map((seat, i) => captionBox(seat, captions[i] ?? []));
+  const dots = seats.map(({ x, y }) => ({
+    left: x - dotRadius,
+    right: x + dotRadius,
+    top: y - dotRadius,
+    bottom: y + dotRadius,
+  }));
+  const boxes = [...texts, ...dots];
+  return texts.every((text) => isInsideFence(text) && !boxes.some((other) => other !== text && overlap(text, other)));
+}
+
+function captionBox(seat: Point, lines: readonly string[]): Box {
+  const { x, y, anchor } = captionAt(seat, lines.length);
+  const width = CHAR_WIDTH * Math.max(...lines.map((line) => line.length));
+  const left = x - width * { start: 0, middle: 0.5, end: 1 }[anchor];
+  return { left, right: left + width, top: y - ASCENT, bottom: y - ASCENT + lines.length * LINE_HEIGHT };
+}
+
+function isInsideFence({ left, right, top, bottom }: Box): boolean {
+  return Math.hypot(Math.max(-left, right), Math.max(-top, bottom)) < FENCE_RADIUS;
+}
+
+function overlap(a: Box, b: Box): boolean {
+  const isBeside = a.right + CHAR_WIDTH <= b.left || b.right + CHAR_WIDTH <= a.left;
+  return !isBeside && a.top < b.bottom && b.top < a.bottom;
 }
