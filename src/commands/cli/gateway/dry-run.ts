@@ -116,7 +116,7 @@ function formatSurvey({ rings, others }: Survey, { selector, namespaces }: Gatew
   const parts = [
     [`${fenced.size} of ${count(pods.size, 'pod')} would be fenced, in ${count(rings.length, 'ring')}`],
     ...rings.map(({ cluster, members, siblings, doubt }) => [
-      `${cluster}: ${members.filter(({ fence }) => fence).length} of ${count(members.length, 'member')}`,
+      `${cluster}: ${members.filter(({ fence }) => fence).length} of ${count(members.length, 'member')}${siblingCountText(siblings)}`,
       ...(doubt === undefined ? [] : [`  MAY BE SEVERAL RINGS: ${doubt}`]),
       ...members.flatMap((member) => [
         line(member, memberText(member)),
@@ -157,6 +157,11 @@ function memberText({ pod, port, fence, plan }: SurveyedMember): string {
   if (fence === undefined) return `NO FENCE: ${plan.skipped?.why}`;
   const upTo = (fence.goal ?? 'enforce') === 'enforce' ? '' : ` (target stage ${fence.goal})`;
   return `port ${port}, stage ${stageOf(fence) ?? 'determined at startup'}${upTo}, on ${pod.node}`;
+}
+
+/** Siblings have rows too, but do not count as members, because only a gateway can see whether they listen. */
+function siblingCountText({ length }: readonly SurveyedMember[]): string {
+  return length === 0 ? '' : `, and ${count(length, 'other pod')} that may gossip`;
 }
 
 function siblingText({ pod, port, fence, plan }: SurveyedMember): string {

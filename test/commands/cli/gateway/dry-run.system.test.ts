@@ -109,7 +109,7 @@ t.test('a pod without the label is named with its ring, and a known app with the
 alertmanager.main.default: 1 of 1 member
   default/alertmanager-main-0  port 9094, stage auto (target stage label), on node-1
 
-tempo.default: 1 of 1 member
+tempo.default: 1 of 1 member, and 1 other pod that may gossip
   default/tempo-ingester-0     port 7946, stage label, on node-1
   default/reader               if this pod listens on port 7946, it is a member and would get a fence, on node-1
 `,
