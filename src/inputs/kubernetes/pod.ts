@@ -210,3 +210,8 @@ export function readAddress(ip: unknown): readonly string[] {
   const bytes = typeof ip === 'string' ? parseAddress(ip) : undefined;
   return bytes === undefined ? [] : [formatAddress(bytes)];
 }
+
+/** Whether the pod's app has yet to start. After a reboot, init containers run again while the phase stays Running. */
+export function isInitializing({ running, finished, fenceWait }: Pod): boolean {
+  return !finished && (!running || fenceWait !== undefined);
+}

@@ -15,6 +15,7 @@ import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
 import type { Config, FenceConfig } from '../../inputs/config/resolve.ts';
 import { createPodLists, type PodLists } from '../../inputs/discovery/pod-lists.ts';
 import { PodRecords } from '../../inputs/discovery/pod-records.ts';
+import { isInitializing } from '../../inputs/kubernetes/pod.ts';
 import { createNodePodWatch } from '../../inputs/kubernetes/pod-watch.ts';
 import { GatewayToken } from '../../report/admin/gateway-token.ts';
 import { logFindings } from '../../report/findings/log.ts';
@@ -234,7 +235,9 @@ export class GatewayAssembly {
         settings: () => this.#settings,
         serve: async (file) => startReleaseApi(node.openPod(file), guardEnv),
       });
-    const readiness = createReadyChecks(rings.fences, log, READY_INTERVAL_MS);
+    const isPodInitializing = (fence: string): boolean =>
+      gateway.pods().some(({ pod, plan }) => isInitializing(pod) && plan.fences.some(({ name }) => name === fence));
+    const readiness = createReadyChecks(rings.fences, log, READY_INTERVAL_MS, READY_INTERVAL_MS, isPodInitializing);
     const view = createGatewayView({
       node: nodeName,
       gateway,

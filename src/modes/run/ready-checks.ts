@@ -28,6 +28,8 @@ export const HUNG_AFTER_TICKS = 30;
 /** How long `check` waits for results. Results that arrive later are still recorded. */
 const CHECK_WAIT_MS = 3_000;
 
+const POD_INITIALIZING = 'the pod is still initializing, so its app has not started';
+
 export interface ReadyChecks {
   /**
    * Returns why the named fence was not ready at its last check. Empty if the fence was ready. Also empty for a new
@@ -59,6 +61,7 @@ export function createReadyChecks(
   log: Levels,
   intervalMs = TICK_MS,
   readyIntervalMs = intervalMs,
+  isPodInitializing: (fence: string) => boolean = () => false,
 ): ReadyChecks {
   const checks = new Map<string, PathCheck>();
   const atStart = new Set(fences.map(({ config }) => config.name));
@@ -76,7 +79,9 @@ export function createReadyChecks(
     const paths = new Map(fences.map(({ config, path }) => [config.name, path]));
     for (const [name, { path }] of checks) if (paths.get(name) !== path) checks.delete(name);
     for (const [name, path] of paths) {
-      if (!checks.has(name)) checks.set(name, new PathCheck(path, (reasons) => logChange(name, reasons)));
+      if (checks.has(name)) continue;
+      const onChange = (reasons: readonly string[]) => logChange(name, reasons);
+      checks.set(name, new PathCheck(path, onChange, () => isPodInitializing(name)));
     }
     return [...checks.values()];
   };
@@ -112,11 +117,17 @@ class PathCheck {
   readonly path: CheckedFence['path'];
   readonly ready: DebouncedCondition;
   readonly forwarding = new DebouncedCondition(() => {});
+  readonly #isPodInitializing: () => boolean;
   #pending: Promise<void> | undefined;
   #pendingTicks = 0;
 
-  constructor(path: CheckedFence['path'], onChange: (reasons: readonly string[]) => void) {
+  constructor(
+    path: CheckedFence['path'],
+    onChange: (reasons: readonly string[]) => void,
+    isPodInitializing: () => boolean,
+  ) {
     this.path = path;
+    this.#isPodInitializing = isPodInitializing;
     this.ready = new DebouncedCondition(onChange);
   }
 
@@ -142,7 +153,9 @@ class PathCheck {
       .then(({ path, app }) => {
         this.#pending = undefined;
         this.#pendingTicks = 0;
-        this.ready.record([...path, ...app]);
+        // The data path sees only a closed port, and its reason would suggest that the app is misconfigured.
+        const appReasons = app.length > 0 && this.#isPodInitializing() ? [POD_INITIALIZING] : app;
+        this.ready.record([...path, ...appReasons]);
         this.forwarding.record(path);
       });
     return this.#pending;

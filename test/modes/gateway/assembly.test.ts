@@ -180,3 +180,19 @@ t.test('a waiting pod that cannot be fenced is released after some attempts', as
   await pod.pass(5_000);
   t.ok(node.running.has(RELEASE));
 });
+
+t.test('a closed gossip port is blamed on the app only after its pod has initialized', async (t) => {
+  const { pod, node, assembly, state } = await startGateway(t);
+  const closed = 'the app does not listen on TCP port 7946';
+  for (const path of pod.paths) path.notReady = async () => ({ path: [], app: [closed] });
+  const reasons = async () => {
+    await pod.pass(30_000);
+    return assembly.rings.fences.flatMap(({ config }) => state.notReady(config.name));
+  };
+  node.setPhase('Pending');
+  matches(t, await reasons(), [/still initializing/]);
+  node.setPhase('Running');
+  t.strictSame(await reasons(), [closed]);
+  node.setInitContainer({ running: {} });
+  matches(t, await reasons(), [/still initializing/], 'init containers run again after a reboot');
+});

@@ -71,6 +71,10 @@ export class MockNode implements GatewayNode {
     });
   }
 
+  setPhase(phase: string): void {
+    this.api.put('pods', { ...this.#member, status: { ...this.#member.status, phase } });
+  }
+
   /** Deletes the Pod object without a grace period. The network namespace stays. */
   forceDelete(): void {
     this.api.delete('pods', this.#member);
