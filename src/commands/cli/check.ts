@@ -224,9 +224,9 @@ function gatewayLines({ rings, unchecked, gateway, pendingGateways }: CheckRepor
   // A ring without fences is healthy only if its members verify a cluster label.
   const areAllLabelled = rings.every(({ verdict, stage }) => verdict === 'well' && stage === null);
   const isProtected = rings.length > 0 && areAllLabelled && unchecked.length === 0;
+  if (isProtected && gateway.fit !== 'installed' && pendingGateways.length === 0) return [OPTIONAL_GATEWAYS];
   const waiting = `Gateways are installed, but cannot start on ${count(pendingGateways.length, 'node')}.`;
   return [
-    ...(isProtected && gateway.fit !== 'installed' ? [OPTIONAL_GATEWAYS] : []),
     toned('strong', pendingGateways.length > 0 ? waiting : FIT_SENTENCES[gateway.fit]),
     ...[...pendingGateways.map(({ text }) => text), ...gateway.obstacles, ...gateway.notes].map(item),
     ...(gateway.install === null

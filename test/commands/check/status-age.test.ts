@@ -97,3 +97,10 @@ t.test('the gateways are called optional only if every ring has its own label', 
   lacks(t, printed(await check(t, { pods: [...ring('a', 2, 'a'), ...ring('b', 2, '')] })), OPTIONAL);
   lacks(t, printed(await checked(t, {})), OPTIONAL, 'a fenced ring may have no label');
 });
+
+t.test('if the gateways are optional, only the JSON explains how to install them', async (t) => {
+  const report = await check(t, { pods: ring('a', 2, 'a') });
+  matches(t, printed(report), /\n\nEvery ring has its own cluster label, so the gateways are optional\.\n?$/);
+  matches(t, report.gateway.install, /helm/);
+  matches(t, printed(await check(t, { pods: ring('a', 2, '') })), /To install the gateways/);
+});
