@@ -280,6 +280,9 @@ spec:
                     state:
                       type: string
                       description: "`available`: you can set the label. `in_progress`: some members have it. `removable`: the ring no longer needs its fences. `idle_pods`: only idle pods are unchecked. `needed`: keep the fences. `unsupported`: the app cannot set a label."
+                    isHandedOver:
+                      type: boolean
+                      description: Whether the state is `removable` or `idle_pods`, for `kubectl wait`.
                     summary:
                       type: string
                     reasons:

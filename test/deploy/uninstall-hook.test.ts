@@ -1,13 +1,10 @@
-/**
- * Runs the chart's uninstall hook against a mock API server and mock gateways, with a simulated clock.
- * test/long/nodes-locked-down.test.ts runs it on real nodes.
- */
+/** Runs the chart's uninstall hook for earlier images against a mock API server and mock gateways, on a fake clock. */
 import { readFileSync } from 'node:fs';
 import { runInNewContext } from 'node:vm';
 import t from 'tap';
 import type { FenceStatus } from '../../src/control/api/status.ts';
 import { STAGE_INDEX, type Stage } from '../../src/core/policy/stage.ts';
-import { lacks, matches } from '../matches.ts';
+import { matches } from '../matches.ts';
 
 /** The hook's imports are replaced with globals. */
 const SOURCE = readFileSync('deploy/chart/files/uninstall-hook.mjs', 'utf8').replace(/^import .*$/gm, '');
@@ -32,8 +29,9 @@ interface Scene {
   /** The fences of each node's gateway. */
   readonly nodes: Readonly<Record<string, MockFence[]>>;
   readonly env?: Readonly<Record<string, string>>;
-  /** The peers that every ring lists as rejected. */
-  readonly rejected?: readonly { address: string; wouldRejectAt: Stage | null }[];
+  /** What the gateways say about each ring's handover. */
+  readonly labelHandover?: { state: string; reasons: string[] } | undefined;
+  readonly refusesToRetire?: boolean;
   readonly afterStageChange?: () => void;
 }
 
@@ -48,7 +46,7 @@ function changeStage(fence: MockFence | undefined, stage: Stage): Response {
 }
 
 /** `widestGap` is the most stages that any two fences were apart after a stage change. */
-async function runHook({ nodes, env, rejected = [], afterStageChange }: Scene) {
+async function runHook({ nodes, env, labelHandover, refusesToRetire, afterStageChange }: Scene) {
   const pods = Object.keys(nodes).map((nodeName) => ({
     metadata: {},
     spec: { nodeName },
@@ -59,11 +57,11 @@ async function runHook({ nodes, env, rejected = [], afterStageChange }: Scene) {
     const { hostname, pathname, search } = new URL(url);
     if (hostname === 'api') return Response.json({ items: search.includes('remover') ? [] : pods });
     const fences = nodes[hostname] ?? [];
-    if (pathname === '/api/v1/retire') return Response.json({ failed: [] });
-    if (pathname === '/api/v1/status') {
-      const rings = fences.map(({ cluster }) => ({ name: cluster, rejected: { shown: rejected } }));
-      return Response.json({ fences, gateway: { rings } });
-    }
+    if (pathname === '/api/v1/retire')
+      return refusesToRetire ? Response.json({ error: 'wrong token' }, { status: 401 }) : Response.json({ failed: [] });
+    if (pathname === '/api/v1/status') return Response.json({ fences });
+    if (pathname === '/api/v1/overview')
+      return Response.json({ rings: fences.map(({ cluster }) => ({ id: cluster, labelHandover })) });
     const wanted = JSON.parse(body);
     const fence = fences.find(({ name }) => name === wanted.fence);
     const response = changeStage(fence, wanted.stage);
@@ -131,34 +129,32 @@ t.test('a fence at observe is forced too, so that it cannot advance before its r
 
 t.test('a ring whose apps set its cluster label keeps its stage, and gets no warning', async (t) => {
   const [a, b] = [fenceOf('loki', 'a', 'loki'), fenceOf('tempo', 'b', 'tempo')];
-  matches(t, await runHook({ nodes: { n1: [a, b] } }), { code: 0, output: READY });
+  matches(t, await runHook({ nodes: { n1: [a, b] }, labelHandover: { state: 'removable', reasons: [] } }), {
+    code: 0,
+    output: READY,
+  });
   t.strictSame(stagesOf(a, b), ['enforce', 'enforce']);
 });
 
-t.test('it warns about translated labels, and continues', async (t) => {
-  const output = /^WARNING: The fences of loki translate between cluster labels\..*\nThe fences are ready/;
-  const nodes = { n1: [fenceOf('loki', 'a', 'old')], n2: [fenceOf('loki', 'b', 'new')] };
-  matches(t, await runHook({ nodes }), { code: 0, output }, 'the apps have different labels');
-
+t.test('a fence that translates labels stays at accept', async (t) => {
   const translating = fenceOf('loki', 'a', '', { stage: 'accept', wire: 'own' });
-  matches(t, await runHook({ nodes: { n1: [translating] } }), { code: 0, output }, 'only unfenced members have one');
+  matches(t, await runHook({ nodes: { n1: [translating] } }), { code: 0 });
   t.equal(translating.stage, 'accept');
-
-  const down = fenceOf('loki', 'b', '', { app: { sends: 'none', takes: 'none', label: null, up: false } });
-  const withDownApp = await runHook({ nodes: { n1: [fenceOf('loki', 'a', 'loki'), down] } });
-  t.equal(withDownApp.output, READY, 'an app that is down has not shown its label');
 });
 
-t.test('it warns about rings that only the fences keep apart, and continues', async (t) => {
-  const unlabelled = (rejected: Scene['rejected'] = []) =>
-    runHook({ nodes: { n1: [fenceOf('loki', 'a', '')] }, rejected });
-  matches(t, await unlabelled(), { code: 0, output: /^WARNING: The apps of loki set no cluster label, .* out\.\n/ });
-  const rejecting = await unlabelled([{ address: '10.0.0.9', wouldRejectAt: null }]);
-  matches(t, rejecting.output, /rejected 10\.0\.0\.9, so a merge is likely/);
-  lacks(t, (await unlabelled([{ address: '10.0.0.9', wouldRejectAt: 'enforce' }])).output, '10.0.0.9');
+t.test("it repeats the gateways' decision once for each ring, and continues", async (t) => {
+  const outputWith = async (labelHandover?: Scene['labelHandover']) => {
+    const nodes = { n1: [fenceOf('loki', 'a', 'loki')], n2: [fenceOf('loki', 'b', 'loki')] };
+    return (await runHook({ nodes, labelHandover })).output.split('\n');
+  };
+  const needed = { state: 'needed', reasons: ['Why.'] };
+  matches(t, await outputWith(needed), [/^WARNING: loki still needs its fences\. Why\./, READY]);
+  matches(t, await outputWith(), [/^WARNING: loki may need its fences/, READY]);
+});
 
-  const copied = await runHook({ nodes: { n1: [fenceOf('loki', 'a', 'x')], n2: [fenceOf('tempo', 'b', 'x')] } });
-  matches(t, copied, { code: 0, output: /loki use the same cluster label as tempo.*\n.*tempo use .* as loki/ });
+t.test('a ready gateway that does not retire fails the hook', async (t) => {
+  const result = await runHook({ nodes: { n1: [] }, env: { STEP: 'remove' }, refusesToRetire: true });
+  matches(t, result, { code: 1, output: /The gateway on n1 did not retire\..*wrong token/ });
 });
 
 t.test("the command for a node that still has rules names that node's directory of network namespaces", async (t) => {

@@ -94,7 +94,12 @@ t.test('Tempo and Loki from start to finish', { skip: requireNodes() }, async (t
     },
     async 'keep the fences'() {
       await run('rollout restart');
-      await waitFor(cluster, TEMPO, 'jsonpath={.status.startUnfenced}=0');
+      await cluster.run('kubectl', 'rollout', 'status', '-n', NAMESPACE, 'deployment,statefulset');
+    },
+    async 'the last step stops while a ring needs its fences'(t) {
+      const uninstall = /^kubectl wait gossiprings -A [\s\S]*?(?=^ringfence check)/m.exec(GUIDE)?.[0] ?? '';
+      await t.rejects(cluster.run('bash', '-c', uninstall.replace('--timeout=1m', '--timeout=2s')));
+      t.ok((await podsWithRules(cluster)) > 0, 'the rules are still there');
     },
     async 'hand over'(t) {
       for (const ring of FENCED) await waitFor(cluster, ring, 'jsonpath={.status.labelHandover.state}=available');

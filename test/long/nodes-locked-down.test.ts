@@ -129,7 +129,7 @@ async function denyEgress(t: Test, { cluster, version, applyPolicies }: Setup): 
 
 async function uninstallAndReinstall(t: Test, { cluster, version }: Setup): Promise<void> {
   const output = await cluster.run('bash', '-c', 'helm uninstall ringfence -n ringfence --wait 2>&1');
-  matches(t, output, /WARNING: The apps of serf\.rings set no cluster label/);
+  matches(t, output, /WARNING: serf\.rings: .* Without fences, it can merge/);
   await sleep(WATCH_MS);
   t.equal(await gateways.podsWithRules(cluster), 0, 'no pod has nftables rules');
   await gateways.install(cluster, version, DEFAULT_DENY, ...gateways.QUICK_CLIMB);

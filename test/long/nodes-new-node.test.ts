@@ -23,7 +23,7 @@ import {
   TESTED,
   untilStarted,
 } from '../kubernetes/rig/nodes/new-pods.ts';
-import { statusOf, waitFor } from '../kubernetes/rig/nodes/ring-objects.ts';
+import { ringName, statusOf } from '../kubernetes/rig/nodes/ring-objects.ts';
 import { memberPods, NAMESPACE } from '../kubernetes/rig/nodes/rings.ts';
 import type { Component } from '../lab/chart-shapes.ts';
 import { requireNodes } from '../lab/tools.ts';
@@ -66,12 +66,12 @@ t.test('a node whose gateway is late', { skip: requireNodes() }, async (t) => {
 });
 
 async function restartMembers(t: Test, cluster: Cluster): Promise<void> {
-  const commands = ['restart', 'status'].map((verb) => RegExp(`^kubectl rollout ${verb} .*`, 'm').exec(GUIDE)?.[0]);
-  t.notOk(commands.includes(undefined), 'the guide restarts the members');
+  const commands = /^kubectl rollout restart .*\nkubectl wait .*/m.exec(GUIDE)?.[0] ?? '';
+  t.not(commands, '', 'the guide restarts the members');
   // Both StatefulSets of ingesters restart at once, which can cost a quorum in either ring.
   await lossyScene(t, cluster, REBOOTING, async () => {
-    await cluster.run('bash', '-ec', commands.join('\n'));
-    await waitFor(cluster, TESTED, 'jsonpath={.status.startUnfenced}=0');
+    await cluster.run('bash', '-ec', commands.replace(`tempo.${NAMESPACE}`, ringName(TESTED)));
+    await cluster.run('kubectl', 'rollout', 'status', '-n', NAMESPACE, 'deployment,statefulset');
   });
 }
 

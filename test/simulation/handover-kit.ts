@@ -3,6 +3,7 @@
 import { printFleet } from '../../src/commands/cli/status/fleet.ts';
 import type { RingName } from '../days/draw.ts';
 import { gapsIn } from '../days/judge.ts';
+import type { Host } from './model/network.ts';
 import { SimulatedProcess } from './model/process.ts';
 import { World } from './model/world.ts';
 import { SimulatedRing } from './ring.ts';
@@ -72,6 +73,15 @@ export async function waitForState(world: World, ring: SimulatedRing, state: str
     if (seconds > 120) throw new Error(`not ${state}: ${JSON.stringify(ring.status()?.labelHandover)}`);
     await world.sleep(SECOND_MS);
   }
+}
+
+/** Drops connections to the admin port from other pods, as a NetworkPolicy does. Returns a function that ends this. */
+export function blockAdminPort(host: Host): () => void {
+  const receiveSyn = host.receiveSyn.bind(host);
+  host.receiveSyn = (port, from) => (port === 9746 && from !== host.address ? 'dropped' : receiveSyn(port, from));
+  return () => {
+    host.receiveSyn = receiveSyn;
+  };
 }
 
 /** Removes the fences one node at a time, which is harder on the ring than `helm uninstall`. */

@@ -31,6 +31,8 @@ export async function runStageCommand(round: RoundState, ring: SimulatedRing, co
   round.commands.delete(running);
   world.log('scene', `ringfence stage ${stage} ${isOk ? 'succeeded' : 'failed'}:\n${output}`);
 
+  if (isOk && fleet && force && stage === 'observe' && !running.overlaps) assertNoneFilters(ring);
+
   const origins = [...output.matchAll(STEP_IN_OUTPUT)].map(([, from]) => from as Stage);
   const directions = new Set(origins.map((from): ManualStep['direction'] => (isBelow(from, stage) ? 'up' : 'down')));
   const [direction] = directions;
@@ -59,4 +61,11 @@ export async function runStageCommand(round: RoundState, ring: SimulatedRing, co
 export function recordDistance(round: RoundState, ring: SimulatedRing, stage: Stage): void {
   const isFar = (other: Stage) => Math.abs(STAGES.indexOf(other) - STAGES.indexOf(stage)) > 1;
   if (ring.fences().some((fence) => isFar(fence.stage))) round.forcedApart.add(ring);
+}
+
+/** The emergency command's exit code 0 promises this. The kernel fallback of a gateway that is down does not count. */
+function assertNoneFilters(ring: SimulatedRing): void {
+  const filtering = ring.fences().filter(({ pod, stage }) => stage !== 'observe' && pod.sandbox?.path?.isOpen);
+  if (filtering.length > 0)
+    throw new Error(`the emergency command succeeded, but ${filtering.map(({ pod }) => pod.spec.name)} still filter`);
 }

@@ -1,12 +1,11 @@
-// Runs twice before `helm uninstall` deletes the gateways:
-// - `lower` changes the fences that add a label to `observe`, together. There, a member with a fence can gossip with
-//   one that has none.
-// - `remove` retires the gateways, and waits until the nftables rules are gone on every gateway's node.
+// The uninstall hook for images of 0.3.0 or earlier, which lack `ringfence uninstall-hook`. It has the same two steps,
+// and uses only what those releases' admin API offers.
 import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 const { KUBERNETES_SERVICE_HOST, KUBERNETES_SERVICE_PORT, RINGFENCE_TOKEN } = process.env;
-const { STEP, NAMESPACE, RELEASE, NAME, IMAGE, NETNS_DIR, SECONDS } = process.env;
+const { STEP, NAMESPACE, RELEASE, NAME, IMAGE, NETNS_DIR, GATE, SECONDS } = process.env;
+const TIMEOUT_MS = Number(SECONDS) * 1_000;
 const POLL_MS = 500;
 const ANSWER_MAX_MS = 10_000;
 /** How long the first step retries. A network plugin can take some seconds to apply policies to a new pod. */
@@ -20,18 +19,22 @@ const DOWN_NODES_MAX_MS = 30_000;
 /** Prometheus must scrape a retired gateway, or RingfenceGatewaysGone fires. This covers its default interval. */
 const LAST_SCRAPE_MS = 65_000;
 const STAGES = ['observe', 'accept', 'label', 'enforce'];
-const POLICY_HINT = 'A NetworkPolicy is a likely cause: set networkPolicy.defaultDeny=true with `helm upgrade`, and try again.';
+const POLICY_HINT = 'If a NetworkPolicy is the cause, set networkPolicy.defaultDeny=true.';
 
 const inUrl = (address) => (address.includes(':') ? `[${address}]` : address);
 
 async function ask(url, token, options) {
-  const headers = { authorization: `Bearer ${token}`, 'content-type': 'application/json' };
+  const type = options?.method === 'PATCH' ? 'application/merge-patch+json' : 'application/json';
+  const headers = { authorization: `Bearer ${token}`, 'content-type': type };
   const answer = await fetch(url, { ...options, headers, signal: AbortSignal.timeout(ANSWER_MAX_MS) }).catch(() => {
     throw new Error(`Cannot reach ${new URL(url).origin}. ${POLICY_HINT}`);
   });
   if (answer.ok) return answer.json();
-  const { error, final } = await answer.json().catch(() => ({}));
-  throw Object.assign(new Error(`${url} returned HTTP ${answer.status}${error ? `: ${error}` : ''}.`), { final });
+  const { error, final, failed } = await answer.json().catch(() => ({}));
+  throw Object.assign(new Error(`${url} returned HTTP ${answer.status}${error ? `: ${error}` : ''}.`), {
+    final,
+    failed,
+  });
 }
 
 function askApi(path, options) {
@@ -70,7 +73,8 @@ const isReady = ({ metadata, status }) =>
 /** A Pending gateway has its node's name only in its affinity. An earlier gateway may have left rules there. */
 const nodeOf = ({ spec }) =>
   spec.nodeName ??
-  spec.affinity?.nodeAffinity?.requiredDuringSchedulingIgnoredDuringExecution?.nodeSelectorTerms[0].matchFields?.[0].values[0];
+  spec.affinity?.nodeAffinity?.requiredDuringSchedulingIgnoredDuringExecution?.nodeSelectorTerms[0].matchFields?.[0]
+    .values[0];
 
 /** Returns each running gateway's pod and fences. Rejects if a gateway is ready, but does not respond. */
 async function readGateways() {
@@ -78,10 +82,11 @@ async function readGateways() {
   const gateways = await Promise.all(
     pods.map(async (pod) => {
       try {
-        const { fences, gateway } = await askGateway(pod, 'status');
-        return { pod, fences, rings: gateway?.rings ?? [] };
+        const { fences } = await askGateway(pod, 'status');
+        return { pod, fences };
       } catch (error) {
-        if (isReady(pod)) throw new Error(`The gateway on ${nodeOf(pod)} is ready, but does not respond. ${error.message}`);
+        if (isReady(pod))
+          throw new Error(`The gateway on ${nodeOf(pod)} is ready, but does not respond. ${error.message}`);
         return [];
       }
     }),
@@ -93,28 +98,26 @@ async function readGateways() {
 const labelOfApp = ({ app, label }) => (app.sends === 'none' ? '' : (app.label ?? label));
 
 /** An app that does not run has not shown its cluster label. */
-const activeFences = (gateways) => gateways.flatMap(({ fences }) => fences).filter(({ app }) => !app.idle && app.up !== false);
+const activeFences = (gateways) =>
+  gateways.flatMap(({ fences }) => fences).filter(({ app }) => !app.idle && app.up !== false);
 
-/** Returns what will go wrong in each ring once it has no fences. The gateways have escaped all names. */
-function warningsAbout(gateways) {
-  const fences = activeFences(gateways);
-  const fencesOf = (ring) => fences.filter(({ cluster }) => cluster === ring);
-  const filtered = new Set(fences.filter(({ stage }) => stage !== 'observe').map(({ cluster }) => cluster));
-  return [...filtered].sort().flatMap((ring) => {
-    const labels = new Set(fencesOf(ring).map(labelOfApp));
-    if (labels.size > 1 || fencesOf(ring).some(({ stage, app, wire }) => stage === 'accept' && app.sends !== wire))
-      return `The fences of ${ring} translate between cluster labels. Without them, the ring splits until all of its apps use the same label.`;
-    const [label] = labels;
-    const neighbour = fences.find((fence) => fence.cluster !== ring && labelOfApp(fence) === label);
-    if (label !== '' && neighbour === undefined) return [];
-    const why = label === '' ? 'set no cluster label' : `use the same cluster label as ${neighbour.cluster}`;
-    const rejected = gateways
-      .flatMap(({ rings }) => rings.filter(({ name }) => name === ring))
-      .flatMap(({ rejected }) => rejected.shown)
-      .find(({ wouldRejectAt }) => wouldRejectAt === null);
-    const risk = rejected === undefined ? '' : ` They have recently rejected ${rejected.address}, so a merge is likely.`;
-    return `The apps of ${ring} ${why}, so only the fences keep other rings out.${risk}`;
-  });
+/** Warns about each filtering ring, unless its gateway says that it no longer needs its fences. Names are escaped. */
+async function warnAboutRings(gateways) {
+  const warned = new Set();
+  for (const { pod, fences } of gateways) {
+    const filtering = fences.flatMap(({ cluster, stage }) =>
+      stage === 'observe' || warned.has(cluster) ? [] : cluster,
+    );
+    if (filtering.length === 0) continue;
+    const { rings = [] } = await askGateway(pod, 'overview').catch(() => ({}));
+    for (const ring of new Set(filtering)) {
+      warned.add(ring);
+      const { state, reasons = [] } = rings.find(({ id }) => id === ring)?.labelHandover ?? {};
+      if (state === 'removable' || state === 'idle_pods') continue;
+      const risk = "Without fences, it can merge with another ring, or split if its apps' labels differ.";
+      console.log([`WARNING: ${ring} ${state ? 'still needs' : 'may need'} its fences.`, ...reasons, risk].join(' '));
+    }
+  }
 }
 
 /**
@@ -124,7 +127,9 @@ function warningsAbout(gateways) {
  */
 async function lowerGateway(pod, rings, stage) {
   const { fences } = await askGateway(pod, 'status');
-  const due = fences.filter((fence) => rings.has(fence.cluster) && STAGES.indexOf(fence.stage) >= STAGES.indexOf(stage));
+  const due = fences.filter(
+    (fence) => rings.has(fence.cluster) && STAGES.indexOf(fence.stage) >= STAGES.indexOf(stage),
+  );
   const requests = due.map(({ name }) =>
     askGateway(pod, 'stage', { fence: name, stage, force: true }).catch(({ final, message }) => {
       // A final refusal means that the fence translates labels, and stays at `accept`.
@@ -138,27 +143,34 @@ async function lowerGateway(pod, rings, stage) {
 async function lower() {
   await retry(CONNECT_MAX_MS, () => podsOf('ringfence'));
   const gateways = await retry(NOT_READY_MAX_MS, readGateways);
-  for (const warning of warningsAbout(gateways)) console.log(`WARNING: ${warning}`);
+  await warnAboutRings(gateways);
   // If all apps send the ring's cluster label themselves, the fences change nothing, and can go at any stage.
   const changed = activeFences(gateways).filter((fence) => labelOfApp(fence) !== fence.label);
   const rings = new Set(changed.map(({ cluster }) => cluster));
   for (const ring of rings) {
     const own = gateways.flatMap(({ fences }) => fences).filter(({ cluster }) => cluster === ring);
     if (own.some((fence) => fence.stage !== 'observe' && fence.ring?.members.alive > own.length))
-      console.log(`WARNING: ${ring} has members outside the running gateways. If they have their own fences, lower those to accept now.`);
+      console.log(
+        `WARNING: ${ring} has members outside the running gateways. If they have their own fences, lower those to accept now.`,
+      );
   }
   const affected = gateways.filter(({ fences }) => fences.some(({ cluster }) => rings.has(cluster)));
   for (const stage of ['label', 'accept', 'observe']) {
     await Promise.all(affected.map(({ pod }) => retry(STAGE_MAX_MS, () => lowerGateway(pod, rings, stage))));
   }
   console.log('The fences are ready to be removed.');
+  const open = { method: 'PATCH', body: JSON.stringify({ data: { closed: null } }) };
+  if (GATE !== undefined)
+    await retry(CONNECT_MAX_MS, () => askApi(`/api/v1/namespaces/${NAMESPACE}/configmaps/${GATE}`, open));
 }
 
 /** Waits until the nodes of these gateways have no rules, or for `maxMs`. Returns the nodes that still have rules. */
 async function awaitRemovers(isAwaited, maxMs) {
   const endMs = Date.now() + maxMs;
   for (;;) {
-    const [removers, gateways] = await retry(maxMs, () => Promise.all([podsOf('ringfence-remover'), podsOf('ringfence')]));
+    const [removers, gateways] = await retry(maxMs, () =>
+      Promise.all([podsOf('ringfence-remover'), podsOf('ringfence')]),
+    );
     const done = new Set(removers.filter(isReady).map(nodeOf));
     const nodes = new Set(gateways.filter(isAwaited).flatMap((pod) => nodeOf(pod) ?? []));
     const left = [...nodes].filter((node) => !done.has(node));
@@ -167,12 +179,18 @@ async function awaitRemovers(isAwaited, maxMs) {
   }
 }
 
-/** Makes all gateways remove their rules at once. Returns whether Prometheus scrapes any of them. */
+/**
+ * Makes all gateways remove their rules at once. Returns whether Prometheus scrapes any of them. Rejects if a ready
+ * gateway does not retire, because it would install its rules again.
+ */
 async function retireGateways() {
-  const pods = (await retry(CONNECT_MAX_MS, () => podsOf('ringfence'))).filter(({ status }) => status.podIP !== undefined);
-  // A gateway that does not respond is usually down, and its node's remover does the work.
-  const answers = await Promise.allSettled(pods.map((pod) => askGateway(pod, 'retire', {})));
-  return answers.some(({ value }) => value?.isScraped);
+  const pods = (await podsOf('ringfence')).filter(({ status }) => status.podIP !== undefined);
+  const retire = (pod) =>
+    askGateway(pod, 'retire', {}).catch(({ failed, message }) => {
+      // With `failed`, it has retired, and the remover on its node does the rest.
+      if (isReady(pod) && !failed) throw new Error(`The gateway on ${nodeOf(pod)} did not retire. ${message}`);
+    });
+  return (await Promise.all(pods.map(retire))).some((answer) => answer?.isScraped);
 }
 
 /** Deletes the GossipRings, whose status would go stale. If a user has set a spec, only the status is cleared. */
@@ -183,7 +201,8 @@ async function clearRingObjects() {
     if (status?.installation !== lease.metadata.uid) continue;
     const { namespace, name, resourceVersion } = object.metadata;
     const path = `${api}/namespaces/${namespace}/gossiprings/${name}`;
-    if (Object.keys(object.spec ?? {}).length > 0) await askApi(`${path}/status`, { method: 'PUT', body: JSON.stringify(object) });
+    if (Object.keys(object.spec ?? {}).length > 0)
+      await askApi(`${path}/status`, { method: 'PUT', body: JSON.stringify(object) });
     else await askApi(path, { method: 'DELETE', body: JSON.stringify({ preconditions: { resourceVersion } }) });
   }
 }
@@ -200,19 +219,23 @@ function removalCommand(node) {
 
 async function remove() {
   // While a gateway is down, its kernel fallback blocks members that have lost their rules. So its node goes first.
-  await awaitRemovers((gateway) => !isReady(gateway), Math.min(DOWN_NODES_MAX_MS, Number(SECONDS) * 1_000));
-  const isScraped = await retireGateways();
+  await awaitRemovers((gateway) => !isReady(gateway), Math.min(DOWN_NODES_MAX_MS, TIMEOUT_MS));
+  const isScraped = await retry(Math.min(NOT_READY_MAX_MS, TIMEOUT_MS), retireGateways);
   const retiredMs = Date.now();
-  const left = await awaitRemovers(() => true, Number(SECONDS) * 1_000);
+  const left = await awaitRemovers(() => true, TIMEOUT_MS);
   if (left.length > 0) {
     process.exitCode = 1;
-    console.log('These nodes still have nftables rules, which can block gossip. Run the command for each node that still exists:');
+    console.log(
+      'These nodes still have nftables rules, which can block gossip. Run the command for each node that still exists:',
+    );
     for (const node of left) console.log(removalCommand(node));
     console.log(`Then: helm uninstall ${RELEASE} -n ${NAMESPACE} --no-hooks`);
     return;
   }
   console.log('The nftables rules were removed on every node.');
-  await clearRingObjects().catch((error) => console.log(`Could not clear the GossipRings, so they keep their last status: ${error.message}`));
+  await clearRingObjects().catch((error) =>
+    console.log(`Could not clear the GossipRings, so they keep their last status: ${error.message}`),
+  );
   if (isScraped) await sleep(Math.max(0, retiredMs + LAST_SCRAPE_MS - Date.now()));
 }
 

@@ -39,6 +39,30 @@ ringfence.dev/uninstall-hook: "true"
 app.kubernetes.io/instance: {{ include "ringfence.name" . }}
 {{- end }}
 
+{{/* Empty if the chart is rendered without a cluster, as by `helm template` and Argo CD. */}}
+{{- define "ringfence.has-cluster" -}}
+{{ if lookup "v1" "Namespace" "" "default" }}true{{ end }}
+{{- end }}
+
+{{/* The name of the ConfigMap in remove-gate.yaml. Empty if Helm itself runs the hooks, in the order of their weights. */}}
+{{- define "ringfence.remove-gate" -}}
+{{ if and (include "ringfence.creates-rbac" .) (not (include "ringfence.has-cluster" .)) }}{{ include "ringfence.name" . }}-remove-gate{{ end }}
+{{- end }}
+
+{{/* A shell command that waits until the gate opens. Without the ConfigMap, it does not wait. */}}
+{{- define "ringfence.remove-gate.wait" -}}
+while [ -e /run/ringfence-gate/closed ]; do sleep 1; done
+{{- end }}
+
+{{- define "ringfence.remove-gate.mount" -}}
+- { name: gate, mountPath: /run/ringfence-gate, readOnly: true }
+{{- end }}
+
+{{- define "ringfence.remove-gate.volume" -}}
+- name: gate
+  configMap: { name: {{ include "ringfence.remove-gate" . | quote }}, optional: true }
+{{- end }}
+
 {{/* Empty with gateway.enabled=false. */}}
 {{- define "ringfence.has-gateway" -}}
 {{ if dig "enabled" true .Values.gateway }}true{{ end }}

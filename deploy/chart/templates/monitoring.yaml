@@ -1,7 +1,14 @@
 {{- define "ringfence.alerts" -}}
 {{- $docs := .Values.alerts.docsUrl | default "docs" | trimSuffix "/" }}
 {{- $file := ternary "files/alerts-short.yaml" "files/alerts.yaml" (eq (.Values.alerts.set | default "full") "short") }}
-{{- .Files.Get $file | replace "runbook_url: docs/" (printf "runbook_url: %s/" $docs) | trim }}
+{{- $rules := .Files.Get $file | replace "runbook_url: docs/" (printf "runbook_url: %s/" $docs) | trim }}
+{{- if include "ringfence.has-gateway" . }}
+  {{- /* An alert's reader is outside the cluster. With --fleet, any gateway reports on all nodes. */}}
+  {{- $exec := printf "`kubectl exec -n %s ds/%s -- ringfence " .Release.Namespace (include "ringfence.name" .) }}
+  {{- $rules = regexReplaceAll "`ringfence status`( in that gateway| in the gateway on the pod's node| on that sidecar or gateway)?" $rules "`ringfence status --fleet`" }}
+  {{- $rules = regexReplaceAll "`ringfence (status|rejoin|stage [^`]*--fleet)" $rules (print $exec "${1}") }}
+{{- end }}
+{{- $rules }}
 {{- end }}
 
 {{- $labels := include "ringfence.labels" . | fromYaml }}

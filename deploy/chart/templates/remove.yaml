@@ -1,5 +1,6 @@
 {{- if include "ringfence.has-gateway" . }}
-{{- /* Before `helm uninstall` deletes the gateways, one Job runs before remover.yaml and one after it. files/uninstall-hook.mjs describes them. */}}
+{{- /* Before `helm uninstall` deletes the gateways, one Job runs before remover.yaml and one after it. src/commands/cli/uninstall describes them. */}}
+{{- $gate := include "ringfence.remove-gate" . }}
 {{- range $job := list (dict "step" "remove" "name" "remover" "weight" "2") (dict "step" "lower" "name" "lower" "weight" "0") }}
 {{- with $ }}
 ---
@@ -35,8 +36,20 @@ spec:
       containers:
         - name: {{ $job.step }}
           {{- include "ringfence.container" . | nindent 10 }}
-          command: [node, --input-type=module, --eval]
-          args: [{{ .Files.Get "files/uninstall-hook.mjs" | toJson }}]
+          command: [sh, -c]
+          args:
+            - |
+              {{- if and $gate (eq $job.step "remove") }}
+              sleep 10; {{ include "ringfence.remove-gate.wait" . }}
+              {{- end }}
+              if ringfence help uninstall-hook >/dev/null 2>&1; then
+                ringfence uninstall-hook "$STEP" && exit
+              else
+                node --input-type=module --eval "$EARLIER_HOOK" && exit
+              fi
+              echo "To try again: helm uninstall $RELEASE -n $NAMESPACE"
+              echo "Before you change values with helm upgrade, or to keep Ringfence: helm rollback $RELEASE {{ .Release.Revision }} -n $NAMESPACE"
+              exit 1
           env:
             - { name: NODE_EXTRA_CA_CERTS, value: /var/run/secrets/kubernetes.io/serviceaccount/ca.crt }
             - { name: STEP, value: {{ $job.step }} }
@@ -48,8 +61,16 @@ spec:
             - { name: NETNS_DIR, value: {{ quote . }} }
             {{- end }}
             - { name: SECONDS, value: "120" }
+            - { name: EARLIER_HOOK, value: {{ .Files.Get "files/uninstall-hook.mjs" | toJson }} }
+            {{- with $gate }}
+            - { name: GATE, value: {{ quote . }} }
+            {{- end }}
             {{- include "ringfence.token" . | nindent 12 }}
           securityContext: {{- include "ringfence.no-rights" . | nindent 12 }}
+      {{- if and $gate (eq $job.step "remove") }}
+          volumeMounts: {{- include "ringfence.remove-gate.mount" . | nindent 12 }}
+      volumes: {{- include "ringfence.remove-gate.volume" . | nindent 8 }}
+      {{- end }}
 {{- end }}
 {{- end }}
 {{- end }}

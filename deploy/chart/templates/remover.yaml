@@ -1,4 +1,5 @@
 {{- if include "ringfence.has-gateway" . }}
+{{- $gate := include "ringfence.remove-gate" . }}
 # The nftables rules in the pods outlive the gateways, and would block new members. So before `helm uninstall` deletes the gateways, a pod on each node removes
 # the rules, even if no gateway runs there. You can also apply this file alone, for rules that deleted gateways have left behind (docs/operate/remove.md).
 apiVersion: apps/v1
@@ -33,11 +34,23 @@ spec:
           {{- include "ringfence.container" . | nindent 10 }}
           # In the meantime, the last Job tells running gateways to release all pods at once.
           # The saved stages are removed with the rules, even if no gateway runs, so a later installation starts at observe.
-          command: [sh, -c, sleep 10; rm -f /var/lib/ringfence/state.json /var/lib/ringfence/state.json.pods; exec ringfence gateway --remove]
+          command:
+            - sh
+            - -c
+            - |
+              sleep 10
+              {{- if $gate }}
+              {{ include "ringfence.remove-gate.wait" . }}
+              {{- end }}
+              rm -f /var/lib/ringfence/state.json /var/lib/ringfence/state.json.pods
+              exec ringfence gateway --remove
           securityContext: {{- include "ringfence.rights" . | nindent 12 }}
           volumeMounts:
             - { name: state, mountPath: /var/lib/ringfence }
             {{- include "ringfence.netns-mount" . | nindent 12 }}
+            {{- if $gate }}
+            {{- include "ringfence.remove-gate.mount" . | nindent 12 }}
+            {{- end }}
       containers:
         # When this container is running, the node's rules have been removed.
         - name: done
@@ -47,4 +60,7 @@ spec:
       volumes:
         {{- include "ringfence.state-volume" . | nindent 8 }}
         {{- include "ringfence.netns-volume" . | nindent 8 }}
+        {{- if $gate }}
+        {{- include "ringfence.remove-gate.volume" . | nindent 8 }}
+        {{- end }}
 {{- end }}

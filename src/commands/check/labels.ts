@@ -5,6 +5,7 @@ import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { hasSidecar } from '../../modes/gateway/plan.ts';
 import type { FindingCode } from '../../report/findings/table.ts';
 import { LABEL_CHANGE_RISK } from '../../report/handover/app-settings.ts';
+import { decisionText } from '../../report/handover/decision-text.ts';
 import { type CheckFinding, findingOf } from './finding.ts';
 import type { LabelSettings } from './pages.ts';
 import { printable } from './reported-problems.ts';
@@ -88,9 +89,8 @@ export function handoverNotes(
   return [handoverText(handover)];
 }
 
-function handoverText({ state, summary, reasons, change }: LabelHandover): string {
-  const lead =
-    state === 'available' ? ['The ring needs its fences, because its apps set no cluster label.'] : [summary];
+function handoverText(handover: LabelHandover): string {
+  const { state, change } = handover;
   const fix = state === 'needed' && change !== undefined ? [change.text, change.helmFlag ?? []].flat() : [];
-  return printable([...lead, ...reasons, ...fix].join(' '));
+  return printable([decisionText(handover), ...fix].join(' '));
 }

@@ -1,10 +1,11 @@
 /** The command-line entry point. Each subcommand has its own file, which is loaded on demand. */
 
-import { Command, CommanderError, Option } from 'commander';
+import { Argument, Command, CommanderError, Option } from 'commander';
 import { CliError, EXIT, oneLine } from '../../base/process/exit.ts';
 import { COMMIT, VERSION } from '../../base/process/version.ts';
 import { print, Refusal } from '../../base/terminal/print.ts';
 import { STAGES } from '../../core/policy/stage.ts';
+import { fieldsOf } from '../../inputs/kubernetes/fields.ts';
 import { DEFAULT_ADMIN } from '../../report/admin/http.ts';
 import { addTargetFlags } from '../check/target.ts';
 import type { DemoFlags } from '../demo/demo.ts';
@@ -23,6 +24,7 @@ import type { InjectFlags } from './sidecar/inject.ts';
 import { addWebhookCommand } from './sidecar/webhook-command.ts';
 import type { StageFlags } from './stage/stage.ts';
 import type { StatusFlags } from './status/status.ts';
+import type { HookStep } from './uninstall/hook.ts';
 import type { WatchFlags } from './watch/watch.ts';
 
 /** Runs the command in `argv`, which excludes the node executable and the script. Resolves with the exit code. */
@@ -39,6 +41,7 @@ async function main(argv: readonly string[]): Promise<number> {
     if (error instanceof CliError) {
       if (error instanceof Refusal) print(error.blocks, process.stderr);
       else for (const line of error.lines) process.stderr.write(`${line}\n`);
+      if (isOnWorkstation(error)) process.stderr.write(`${PLUGIN_HINT}\n`);
       return error.exitCode;
     }
     process.stderr.write(
@@ -46,6 +49,16 @@ async function main(argv: readonly string[]): Promise<number> {
     );
     return EXIT.failure;
   }
+}
+
+const PLUGIN_HINT =
+  'For gateways in Kubernetes, use the kubectl plugin instead, as in: kubectl ringfence status (docs/reference/kubectl-plugin.md)';
+
+/** Whether a command found no fence at the default address, and does not run in a pod. */
+function isOnWorkstation({ cause }: CliError): boolean {
+  const { code, address, port } = fieldsOf(cause instanceof Error ? cause.cause : undefined);
+  const isDefault = `http://${address}:${port}` === DEFAULT_ADMIN;
+  return code === 'ECONNREFUSED' && isDefault && process.env['KUBERNETES_SERVICE_HOST'] === undefined;
 }
 
 /** The default timeout of `stage --wait`. With default settings, the step to `enforce` alone takes ten minutes. */
@@ -133,6 +146,11 @@ function createProgram(finish: Finish): Command {
     .action(async ({ config, gossipOnly = false }: { config: string; gossipOnly?: boolean }) =>
       finish((await import('./gateway/network-policy.ts')).printNetworkPolicies(config, { gossipOnly })),
     );
+  program
+    .command('uninstall-hook')
+    .description("run a step of the Helm chart's uninstall hook, which sets its environment")
+    .addArgument(new Argument('<step>', 'lower the stages, or remove the nftables rules').choices(['lower', 'remove']))
+    .action(async (step: HookStep) => finish((await import('./uninstall/hook.ts')).uninstallHook(step)));
   addWebhookCommand(program, finish);
   addOnline(program, finish);
   addOutputFlags(program);
@@ -268,6 +286,7 @@ function addOnline(program: Command, finish: Finish): void {
       ).preset(DEFAULT_WAIT),
     )
     .option('--dry-run', 'only check whether the stage change would be allowed')
+    .option('--json', 'print the result of --fleet as JSON')
     .action(async (stage: string, flags: StageFlags) =>
       finish((await import('./stage/stage.ts')).setStage(stage, withToken(flags))),
     );

@@ -43,12 +43,13 @@ export function execRingfence(
   pod: Pod,
   args: readonly string[],
   mode: ExecMode,
+  variables: readonly string[] = [],
 ): Promise<number | 'lost'> {
   const { flags, stdin, program } = MODES[mode];
   // The remote command cannot see the user's terminal or NO_COLOR, so the plugin sets FORCE_COLOR for it. That variable
   // affects both stdout and stderr, so enable colour only if both streams support it.
   const hasColour = styleOf(process.stdout).hasColour && styleOf(process.stderr).hasColour;
-  const command = ['env', `FORCE_COLOR=${Number(hasColour)}`, ...program, ...args];
+  const command = ['env', `FORCE_COLOR=${Number(hasColour)}`, ...variables, ...program, ...args];
   const { child, stderr } = spawnKubectl(target, execArgs(pod, flags, command), { stdin, stdout: 'inherit' });
   stderr.show();
   return new Promise((resolve, reject) => {

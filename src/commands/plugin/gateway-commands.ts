@@ -5,8 +5,10 @@
 
 import { EXIT } from '../../base/process/exit.ts';
 import { styleOf } from '../../base/terminal/style.ts';
+import { shellWord } from '../../core/protocol/codec/text.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
-import type { Target } from '../check/target.ts';
+import { PROGRAM_VARIABLE } from '../../report/findings/commands.ts';
+import { commandFor, type Target } from '../check/target.ts';
 import type { Choice } from '../cli/client/overview.ts';
 import { STATUS_EXIT } from '../cli/status/exit-code.ts';
 import { type Cluster, describeCluster, resolveCluster } from './context.ts';
@@ -47,7 +49,9 @@ export async function statusInGateway(flags: PluginFlags, args: readonly string[
   const gateway = isJson || flags.fence !== undefined ? await gateways.findWith(choice, first) : first;
   gateways.noteSkipped(gateway);
   const reading = readLease(cluster, gateway.pod);
-  const code = await execRingfence(cluster, gateway.pod, ['status', '--fleet', ...argsOf(choice), ...args], 'plain');
+  const command = ['status', '--fleet', ...argsOf(choice), ...args];
+  const variable = `${PROGRAM_VARIABLE}=${pluginProgram(cluster, flags)}`;
+  const code = await execRingfence(cluster, gateway.pod, command, 'plain', [variable]);
   if (code === 'lost') throw lost(gateway, RUN_AGAIN);
   const hasPrintedStatus = Object.values<number>(STATUS_EXIT).includes(code);
   if (!hasPrintedStatus) return code;
@@ -136,6 +140,15 @@ async function connect(flags: PluginFlags, args: readonly string[]): Promise<Con
   const { pods, candidates } = await findInstallation(cluster, flags);
   const gateways = new Gateways(cluster, candidates, execProbe(cluster));
   return { cluster, pods, gateways, first: await gateways.findAny() };
+}
+
+/** Returns the start of a command that reaches the same cluster and installation. */
+function pluginProgram(cluster: Cluster, { namespace, release }: PluginFlags): string {
+  return [
+    commandFor('kubectl', cluster).replace('kubectl', 'kubectl ringfence'),
+    ...(namespace === undefined ? [] : ['-n', shellWord(namespace)]),
+    ...(release === undefined ? [] : ['--release', shellWord(release)]),
+  ].join(' ');
 }
 
 function hasFlag(args: readonly string[], flag: string): boolean {

@@ -73,6 +73,7 @@ export const labelHandoverSchema = z.object({
   state: string.describe(
     '`available`: you can set the label. `in_progress`: some members have it. `removable`: the ring no longer needs its fences. `idle_pods`: only idle pods are unchecked. `needed`: keep the fences. `unsupported`: the app cannot set a label.',
   ),
+  isHandedOver: boolean.optional().describe('Whether the state is `removable` or `idle_pods`, for `kubectl wait`.'),
   summary: string,
   reasons: strings.describe('What still needs the fences.'),
   sharedWith: strings.optional().describe("Other rings and addresses that the apps' cluster label does not keep out."),

@@ -104,7 +104,7 @@ const tls = z
       .regex(/^([A-Za-z0-9_*-]+(\.[A-Za-z0-9_-]+)*)?$/, { error: 'must be a DNS name' })
       .default('')
       .describe(
-        "The name in every member's certificate (tls_server_name). If empty, a peer's certificate must match the server name that the app sent, or the peer's IP if the app sent none. The name in the local app's certificate is never checked.",
+        "The name in every member's certificate (tls_server_name). If empty, a peer's certificate must match the server name that the app sent, or the peer's IP if the app sent none, and the name in the local app's certificate is not checked.",
       ),
     unterminated: z
       .enum(['reject', 'pass'])

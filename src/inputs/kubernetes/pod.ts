@@ -153,12 +153,17 @@ function readUnschedulable(affinity: unknown, conditions: unknown): Pod['unsched
   const refusal = listOf(conditions)
     .map(fieldsOf)
     .find(({ type, reason }) => type === 'PodScheduled' && reason === 'Unschedulable');
-  if (refusal === undefined) return undefined;
+  const node = refusal && intendedNodeOf(affinity);
+  return node === undefined ? undefined : { node, why: textOf(refusal?.['message']) };
+}
+
+/** Until a DaemonSet's pod is scheduled, only its affinity names its node. */
+export function intendedNodeOf(affinity: unknown): string | undefined {
   const required = fieldsOf(fieldsOf(affinity)['nodeAffinity'])['requiredDuringSchedulingIgnoredDuringExecution'];
   const [node] = listOf(fieldsOf(required)['nodeSelectorTerms'])
     .flatMap((term) => listOf(fieldsOf(term)['matchFields']).map(fieldsOf))
     .flatMap(({ key, operator, values }) => (key === 'metadata.name' && operator === 'In' ? listOf(values) : []));
-  return typeof node === 'string' ? { node, why: textOf(refusal['message']) } : undefined;
+  return typeof node === 'string' ? node : undefined;
 }
 
 function readContainer(container: unknown): Container {

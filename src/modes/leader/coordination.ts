@@ -310,6 +310,7 @@ export class Coordination implements GossipRingView {
       identity: installation.pod,
       installation: uid,
       release: installation.release,
+      namespace: installation.namespace,
       isLeader: () => this.#election.isLeader(),
       pods: members,
       objects: () => this.#gossipRings.objects(),

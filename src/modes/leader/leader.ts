@@ -21,6 +21,7 @@ import {
   ringsPath,
 } from '../../inputs/kubernetes/gossip-ring.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
+import { allWithProgram, execProgram } from '../../report/findings/commands.ts';
 import type { Finding } from '../../report/findings/finding.ts';
 import type { PlannedMember } from '../gateway/gateway.ts';
 import { hasOptedOut } from '../gateway/plan.ts';
@@ -92,8 +93,9 @@ export interface LeaderOptions {
   /** The name of this gateway's pod. */
   readonly identity: string;
   readonly installation: string;
-  /** The Helm release of the gateways. */
+  /** The Helm release of the gateways, which is also the name of their DaemonSet. */
   readonly release: string;
+  readonly namespace: string;
   readonly queryGateway: QueryGateway;
   /** Whether this gateway still holds the Lease. */
   isLeader(): boolean;
@@ -366,7 +368,10 @@ export class Leader {
     };
     const labelHandover = labelHandoverOf(listed, nodes, status, othersWith);
     const digest = digestOf([messageDigest, labelHandover]);
-    await this.#write(object, { ...status, ...podFields, labelHandover }, state, digest);
+    const { findings, allFindings, conditions } = status;
+    const program = execProgram(this.#options.namespace, this.#options.release);
+    const advice = allWithProgram({ findings, allFindings, conditions, labelHandover }, program);
+    await this.#write(object, { ...status, ...podFields, ...advice }, state, digest);
   }
 
   /**

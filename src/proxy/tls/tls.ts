@@ -5,8 +5,8 @@
  *
  * The fence verifies certificates as the Go members do (dskit crypto/tls, Alertmanager's exporter-toolkit):
  * - As a server, it verifies the client's certificate if one is required.
- * - When it dials a peer, it requests the server name that the app requested, and verifies the certificate against that
- *   name.
+ * - When it dials a peer, it requests the configured server name, or else the one that the app requested. It verifies
+ *   the certificate against that name.
  * - When it dials the app, it uses an address. So it verifies only the app's certificate chain, plus the server name if
  *   one is configured.
  *

@@ -9,6 +9,7 @@ import type { LabelChange, LabelHandover } from '../../control/api/summaries.ts'
 import { escapeText, shellWord } from '../../core/protocol/codec/text.ts';
 import { nameList, sentences, some } from '../findings/words.ts';
 import { appWithoutSetting, labelChangeOf } from './app-settings.ts';
+import { isHandedOver } from './decision-text.ts';
 import { isPlainLabel, isUniqueLabel, newestLabelOf, uniqueLabelOf } from './target-label.ts';
 
 export interface HandoverFacts {
@@ -54,7 +55,8 @@ export function decideHandover(facts: HandoverFacts): LabelHandover {
   const progress = progressOf(facts);
   const { label, done, gossiping } = progress;
   const outcome = label === undefined ? beforeRollout(facts, progress) : withAppLabel(facts, progress, label);
-  return { ...outcome, done: done.length, total: gossiping.length + facts.unreported.length };
+  const total = gossiping.length + facts.unreported.length;
+  return { ...outcome, isHandedOver: isHandedOver(outcome), done: done.length, total };
 }
 
 function progressOf({ members }: HandoverFacts): Progress {

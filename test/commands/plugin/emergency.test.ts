@@ -1,7 +1,16 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import t from 'tap';
-import { missedMemberOf } from '../../../src/commands/plugin/emergency/fleet-command.ts';
-import { failedNodes, type GatewayOutcome, stillMissed } from '../../../src/commands/plugin/emergency/outcome.ts';
+import {
+  isEarlierRelease,
+  missedMemberOf,
+  readEarlierOutput,
+} from '../../../src/commands/plugin/emergency/earlier-releases.ts';
+import {
+  areOtherNodesUninvolved,
+  failedNodes,
+  type GatewayOutcome,
+  stillMissed,
+} from '../../../src/commands/plugin/emergency/outcome.ts';
 import { LANE_MAX_MS, SWEEP_LANES, sweep } from '../../../src/commands/plugin/emergency/sweep.ts';
 import type { Pod } from '../../../src/inputs/kubernetes/pod.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
@@ -95,4 +104,16 @@ t.test('a missed member counts as changed once a gateway reports its name or add
     { member: 'c', stage: 'enforce' },
   ] as const;
   matches(t, stillMissed(missed, [{ rings: [], fences }]), [{ name: 'c' }]);
+});
+
+t.test('a node that has not confirmed is excused only by a complete result, and never after a refusal', async (t) => {
+  const complete = { stdout: '', missed: [], isComplete: true };
+  const silent = { why: 'timed out' };
+  t.equal(areOtherNodesUninvolved(complete, [silent]), true);
+  t.equal(
+    areOtherNodesUninvolved(complete, [silent, { rings: [], fences: [{ stage: 'enforce', error: 'x' }] }]),
+    false,
+  );
+  t.equal(areOtherNodesUninvolved(readEarlierOutput(true, '', '') ?? complete, [silent]), false);
+  t.strictSame(['0.1.0', '0.3.0', '0.4.0', '0.30.0', '1.0.0'].map(isEarlierRelease), [true, true, false, false, false]);
 });

@@ -52,11 +52,22 @@ const VALUES = {
 
 const deployed = (name: string): string => readFileSync(join(CHART, '..', name), 'utf8');
 
+/** The chart turns the commands in the alerts into kubectl commands. */
+const withoutCommands = (rules: string): string =>
+  rules.replace(/`(kubectl exec|ringfence) [^`]*`( (in|on) tha?[te] [\w' ]*?(gateway(?! on)|node))?/g, 'COMMAND');
+
 t.test('by default the alerts are a ConfigMap with the rule file', { skip }, async (t) => {
   const { data } = renderChart({ alerts: { enabled: true } }).find('ConfigMap', 'ringfence-alerts');
-  t.strictSame(data, { 'ringfence-alerts.yaml': deployed('alerts.yaml') });
+  t.strictSame(Object.keys(data), ['ringfence-alerts.yaml']);
+  t.equal(withoutCommands(data['ringfence-alerts.yaml']), withoutCommands(deployed('alerts.yaml')));
+  matches(
+    t,
+    data['ringfence-alerts.yaml'],
+    /Run `kubectl exec -n \S+ ds\/ringfence -- ringfence status --fleet` to see/,
+  );
+  lacks(t, data['ringfence-alerts.yaml'], /`ringfence (status|rejoin)/);
   const short = renderChart({ alerts: { enabled: true, set: 'short' } }).find('ConfigMap', 'ringfence-alerts');
-  t.strictSame(short.data, { 'ringfence-alerts.yaml': deployed('alerts-short.yaml') });
+  t.equal(withoutCommands(short.data['ringfence-alerts.yaml']), withoutCommands(deployed('alerts-short.yaml')));
   t.throws(() => renderChart({ alerts: { docsUrl: 'wiki/ringfence' } }), /alerts\/docsUrl/);
 });
 
@@ -241,10 +252,9 @@ t.test('the chart on an API server', { skip }, async (t) => {
     t.equal(dashboard.data['ringfence.json'], deployed('dashboard.json'));
     const rules = await get('/apis/monitoring.coreos.com/v1/namespaces/monitoring/prometheusrules/ringfence-alerts');
     matches(t, rules.metadata.labels, VALUES.alerts.labels);
-    t.strictSame(
-      rules.spec,
-      parse(deployed('alerts.yaml').replaceAll(/(?<=runbook_url: )docs\//g, VALUES.alerts.docsUrl)),
-    );
+    const expected = parse(deployed('alerts.yaml').replaceAll(/(?<=runbook_url: )docs\//g, VALUES.alerts.docsUrl));
+    const comparable = (spec: object) => JSON.parse(withoutCommands(JSON.stringify(spec)));
+    t.strictSame(comparable(rules.spec), comparable(expected));
     const policy = await get('/apis/networking.k8s.io/v1/namespaces/ringfence/networkpolicies/ringfence');
     matches(t, policy.spec.ingress[0].from[0], VALUES.networkPolicy.from[0]);
     const webhook = await get('/apis/apps/v1/namespaces/ringfence/deployments/ringfence-webhook');
@@ -357,6 +367,11 @@ t.test('the chart on an API server', { skip }, async (t) => {
     lacks(t, outputs[1], /node\/n1/);
     t.strictSame(retired, ['n1'], 'the gateway of the other node lays no rules any more');
     t.ok(await get('/apis/apps/v1/namespaces/ringfence/daemonsets/ringfence'), 'the gateways are still there');
+
+    const upgrade = () => run('upgrade', 'ringfence', CHART, '-n', 'ringfence', '--reuse-values');
+    matches(t, await upgrade(), { ok: false, output: /has no deployed releases/ }, 'Helm is still uninstalling');
+    const [, rollback = ''] = /: helm (rollback .*)$/m.exec(outputs[1] ?? '') ?? [];
+    matches(t, [await run(...rollback.split(' ')), await upgrade()], [{ ok: true }, { ok: true }], rollback);
 
     const done = await uninstall(NODES);
     t.ok(done.ok, `${done.output}\n${outputs.slice(2)}`);

@@ -75,6 +75,7 @@ t.test('the GossipRing of such a ring forgets its stage, unlike that of a ring t
     identity: 'gateway',
     installation: 'i',
     release: 'ringfence',
+    namespace: 'ringfence',
     queryGateway: async () => 'nobody answers',
     isLeader: () => true,
     pods: gateway.members,

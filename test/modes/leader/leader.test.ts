@@ -55,6 +55,7 @@ function lead(change: Partial<Pod> = {}) {
     identity: 'gateway',
     installation: 'ours',
     release: 'ringfence',
+    namespace: 'ringfence',
     async queryGateway(_address, rosters) {
       cluster.rosters.push(rosters);
       await cluster.delay;

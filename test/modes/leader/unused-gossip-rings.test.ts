@@ -39,6 +39,7 @@ function createCluster() {
       identity: 'gateway',
       installation: 'ours',
       release: 'ours',
+      namespace: 'ringfence',
       queryGateway: unused,
       isLeader: () => true,
       pods: () => [],

@@ -73,7 +73,7 @@ t.test('no change is offered unless its prerequisites hold', async (t) => {
     [decide([]), /^No member gossips/],
   ];
   for (const [handover, reason] of cases) {
-    matches(t, handover, { state: 'needed', reasons: [reason] });
+    matches(t, handover, { state: 'needed', isHandedOver: false, reasons: [reason] });
     t.equal(handover.change, undefined);
   }
   const serf = decide([{ ...UNLABELLED, isSerf: true }]);
@@ -111,12 +111,17 @@ t.test('the fences are removable only if nothing needs them', async (t) => {
     [decide([member('a', UNIQUE)], { adoptsLabel: 'at_observe' }), /observe --fleet --force --ring tempo\.prod$/],
   ];
   for (const [handover, reason] of cases) {
-    matches(t, handover, { state: 'needed', reasons: [reason] });
+    matches(t, handover, { state: 'needed', isHandedOver: false, reasons: [reason] });
     t.equal(handover.change, undefined);
   }
   t.equal(decide([{ ...member('a', UNIQUE), stage: 'observe' }]).state, 'removable', 'observe translates nothing');
   const idle = { ...other, appLabel: undefined, isIdle: true };
-  matches(t, decide([DONE, idle]), { state: 'idle_pods', total: 1, reasons: [/cannot be checked: b\./] });
+  matches(t, decide([DONE, idle]), {
+    state: 'idle_pods',
+    isHandedOver: true,
+    total: 1,
+    reasons: [/cannot be checked: b\./],
+  });
 });
 
 t.test("a chart's default label may exist in another cluster, so a unique one is offered", async (t) => {

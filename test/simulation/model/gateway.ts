@@ -21,7 +21,7 @@ import { SimulatedProcess } from './process.ts';
 export const RELEASE = 'ringfence';
 const ADMIN_PORT = 9746;
 const OVERVIEW_TIMEOUT_MS = 100;
-const WRITE_TOKEN = 'the-write-token-of-the-simulation';
+export const WRITE_TOKEN = 'the-write-token-of-the-simulation';
 const POD_LABELS = {
   'app.kubernetes.io/name': 'ringfence',
   'app.kubernetes.io/instance': RELEASE,

@@ -41,7 +41,7 @@ The webhook needs Kubernetes 1.28 or later. Upgrade the cluster first.
 The webhook needs a ServiceAccount and RBAC permissions of its own. Create them first (docs/reference/chart.md).
 {{- else if eq .Values.image.pullPolicy "Never" -}}
 With image.pullPolicy=Never, a pod on a node without the image would wait for ever. Put the image on every node first.
-{{- else if not (lookup "v1" "Namespace" "" "default") -}}
+{{- else if not (include "ringfence.has-cluster" .) -}}
 The chart was rendered without a cluster, so it cannot keep the webhook's certificate. Set webhook.certManager.enabled first.
 {{- else if and (not .Values.webhook.tolerations) (include "ringfence.are-all-nodes-tainted" .) -}}
 The webhook's pods cannot be scheduled, because every node has a taint. Set webhook.tolerations first.

@@ -5,11 +5,11 @@ import { type Text, toned } from '../../../base/terminal/text.ts';
 import { isIntact } from '../../../control/api/read.ts';
 import type { LabelHandover } from '../../../control/api/summaries.ts';
 import type { RingOverview } from '../../../report/admin/overview/model.ts';
+import { isHandedOver } from '../../../report/handover/decision-text.ts';
 import { handoverWithoutLeader } from '../../../report/handover/without-leader.ts';
 
 type RingSummary = Pick<RingOverview, 'id' | 'verdict' | 'labelHandover' | 'handoverFacts'>;
 
-const FINISHED_STATES: readonly string[] = ['removable', 'idle_pods'];
 const LOSS =
   "Without fences, you lose merge detection, the allowlist, the malformed-message filter, and Ringfence's alerts.";
 
@@ -30,7 +30,7 @@ export function handoverLines(ring: RingSummary, stage: string | null, width: nu
     return needsFleet ? [row('handover', 'Add --fleet to see whether the ring still needs its fences.')] : [];
   }
   const { state, summary, reasons, change } = handover;
-  const isFinished = FINISHED_STATES.includes(state);
+  const isFinished = isHandedOver(handover);
   // Below `enforce`, the next stage is the advice that matters.
   if (stage !== 'enforce' && !isFinished) return [];
   const { helmFlag } = change ?? {};

@@ -8,6 +8,7 @@ import { overviewSchema } from '../../../control/api/overview.ts';
 import { readResponse } from '../../../control/api/read.ts';
 import type { WriteToken } from '../../../report/admin/auth.ts';
 import type { Advice, ForeignTraffic, Overview, RingOverview, Verdict } from '../../../report/admin/overview/model.ts';
+import { allWithProgram, PROGRAM_VARIABLE } from '../../../report/findings/commands.ts';
 import { callAdmin } from './admin.ts';
 
 /** The flags that select a fence or a ring. */
@@ -19,7 +20,8 @@ export interface Choice {
 /** Resolves with undefined if the request fails, for example because the fence runs an older Ringfence release. */
 export async function askOverview(admin: string, token: WriteToken | undefined): Promise<Overview | undefined> {
   const answer = await callAdmin({ admin, token, path: '/api/v1/overview' }).catch(() => undefined);
-  return readResponse(overviewSchema, answer);
+  const program = process.env[PROGRAM_VARIABLE];
+  return readResponse(overviewSchema, program && answer ? allWithProgram(answer, program) : answer);
 }
 
 export function chosenRings(overview: Overview | undefined, { fence, ring }: Choice): readonly RingOverview[] {

@@ -5,7 +5,7 @@ const GROUPS: Readonly<Record<string, readonly string[]>> = {
   'Everyday commands:': ['status', 'watch', 'stage', 'check', 'rejoin'],
   'Try and troubleshoot:': ['demo', 'inspect'],
   'Set up:': ['check-config', 'inject', 'network-policy', 'schema', 'completion'],
-  'Run (usually by Kubernetes or systemd):': ['run', 'gateway', 'webhook', 'intercept', 'await'],
+  'Run (usually by Kubernetes or systemd):': ['run', 'gateway', 'webhook', 'intercept', 'await', 'uninstall-hook'],
 };
 const OTHERS = 'Other commands:';
 

@@ -17,6 +17,7 @@ export const LIST_MS = 1_000;
 export interface FleetFlags extends RingChoice {
   readonly fence?: string;
   readonly force?: boolean;
+  readonly json?: boolean;
 }
 
 export interface FleetMember {
@@ -25,7 +26,9 @@ export interface FleetMember {
   readonly address: string;
   /** Whether gossip reports the member as dead or left. */
   readonly isGone: boolean;
-  /** Whether gossip reports the member as alive or suspect. Also true if DNS or the API server lists the member. */
+  /** Whether DNS or the API server lists the member's address. */
+  readonly isListed: boolean;
+  /** Whether the member is listed, or gossip reports it as alive or suspect. */
   readonly isExpected: boolean;
   /** Whether the member has sent another ring's cluster label. */
   readonly isForeign: boolean;
@@ -62,6 +65,8 @@ export interface FleetRing extends ListingFence {
   readonly lastOrder: StepOrder | undefined;
   /** Undefined unless `admin` is a gateway. */
   readonly gateways: FleetGateways | undefined;
+  /** Set if the caller got all addresses from the API server, and leaves fences outside those gateways alone. */
+  readonly hasOnlyGateways?: true;
 }
 
 interface FleetGateways {
@@ -141,6 +146,7 @@ function memberOf(row: AdoptionMember): FleetMember | undefined {
     name: name === null ? undefined : oneLine(name),
     address,
     isGone,
+    isListed: inDns,
     // A state that this release does not know counts as alive.
     isExpected: inDns || (state !== null && !isGone),
     isForeign: foreignLabel !== null,
@@ -154,6 +160,7 @@ function unlistedMemberAt(address: string): FleetMember {
     name: undefined,
     address,
     isGone: false,
+    isListed: false,
     isExpected: false,
     isForeign: false,
     isQuarantined: false,

@@ -1,10 +1,8 @@
-/** Evaluates and prints the responses to the requests of `ringfence stage --fleet`. */
+/** Evaluates the responses to a stage request that was sent to all fences of a ring. No I/O. */
 
-import { EXIT, oneLine } from '../../../base/process/exit.ts';
+import { oneLine } from '../../../base/process/exit.ts';
 import { groups } from '../../../base/process/group-by.ts';
-import { type Block, paragraph } from '../../../base/terminal/layout.ts';
-import { print, Refusal } from '../../../base/terminal/print.ts';
-import { type Text, toned } from '../../../base/terminal/text.ts';
+import type { Confirmation } from '../../../control/api/fleet-change.ts';
 import type { FenceResult } from '../../../control/api/stage-change.ts';
 import { adminAt } from '../client/admin.ts';
 import { memberNameOf } from '../client/adoption.ts';
@@ -27,6 +25,8 @@ export interface FleetReplies {
 
 /** The criteria for evaluating the responses. */
 export interface Criteria {
+  /** The stage that was requested. */
+  readonly wanted: string;
   /** The stages that count as success. A fence that reports any other stage counts as a failure. */
   readonly stages: readonly string[];
   /**
@@ -40,15 +40,24 @@ export interface Criteria {
   isForeign(member: FleetMember): boolean;
 }
 
-export interface ResultLine {
-  /** Whether the request succeeded. Also true if no fence of this ring runs at that address. */
-  readonly isOk: boolean;
-  readonly text: string;
+export interface ResultLine extends Confirmation {
   /**
    * Set if a fence evaluated the stage change and refused it. That fence would also refuse the command without
    * `--fleet`.
    */
   readonly isRefusedStep?: true;
+}
+
+/** Returns the stages that fulfil a request for `stage`. A fence that must translate labels stops at `accept`. */
+export function stagesMeeting(stage: string): readonly string[] {
+  return stage === 'observe' ? ['observe', 'accept'] : [stage];
+}
+
+/** Describes one fence's change to the stage `wanted`. */
+export function fenceChangeText(from: string | undefined, stage: string, wanted: string | undefined): string {
+  const change = from === stage ? `already at ${stage}` : `${from} -> ${stage}`;
+  const isAtFloor = wanted === 'observe' && stage === 'accept';
+  return isAtFloor ? `${change}, its lowest stage, because it must translate cluster labels` : change;
 }
 
 /** Returns the members that do not appear in any gateway's response. */
@@ -67,21 +76,7 @@ export function rowsOf(answer: StageReply | undefined): readonly FenceResult[] {
   return answer === undefined || 'why' in answer ? [] : answer;
 }
 
-/**
- * Prints the successes, and throws a Refusal that lists any failures. Keep the form `FAILED  NAME ADDRESS: WHY`, which
- * the kubectl plugin parses.
- */
-export function finish(said: readonly ResultLine[], head: string, there: Text, remarks: readonly Block[] = []): number {
-  print([...resultLines(said, true).map((line) => paragraph('', line, 4)), ...remarks]);
-  const failed = resultLines(said, false);
-  if (failed.length === 0) return EXIT.ok;
-  throw new Refusal([
-    ...failed.map((line) => paragraph(toned('bad', `${head}  `), line)),
-    ['run this command on each member that failed: ', there],
-  ]);
-}
-
-export function resultLines(said: readonly ResultLine[], isOk: boolean): readonly string[] {
+export function resultLines(said: readonly Confirmation[], isOk: boolean): readonly string[] {
   return said.filter((row) => row.isOk === isOk).map(({ text }) => oneLine(text));
 }
 
@@ -95,7 +90,7 @@ export function sayRound(
   const answerOf = (url = ''): StageReply =>
     round.answers.get(url) ?? { why: 'it was not contacted', isRefusal: false };
   const sayRows = (answer: StageReply, where: string) =>
-    rowsOf(answer).map((row) => sayFence(`${row.fence} (${where})`, row, goal));
+    rowsOf(answer).map((row): ResultLine => ({ subject: 'fence', ...sayFence(`${row.fence} (${where})`, row, goal) }));
   const first = answerOf(admin);
   const isHere = admin === flags.admin;
   // During a rolling update, a node has two gateways. The gateway that the leader reported may already have stopped.
@@ -107,22 +102,29 @@ export function sayRound(
     // A gateway that the leader did not report might not have any pods of this ring, so the command does not require a
     // response from it. If the gateway does have such a pod, the output line for that member shows the failure.
     const isOk = !goal.needsGateways || !fleet.gateways?.reported.some((one) => one.node === node);
-    return [{ isOk, text: `the gateway on ${node}: ${answer.why}` }];
+    return [{ subject: 'gateway', isOk, text: `the gateway on ${node}: ${answer.why}` }];
   });
   const members = unguarded(fleet, round);
-  return [
-    ...('why' in first ? [{ isOk: false, text: `${isHere ? 'this fence' : admin}: ${first.why}` }] : []),
+  const lines: (ResultLine | false)[] = [
+    'why' in first && { subject: 'gateway', isOk: false, text: `${isHere ? 'this fence' : admin}: ${first.why}` },
     ...sayRows(first, isHere ? 'here' : admin),
     ...nodes,
     ...members
       .filter((member) => !goal.isForeign(member))
       .map((member) => sayMember(member, answerOf(adminAt(member.address, admin)), goal)),
-    ...members.filter(goal.isForeign).map((member) => ({
-      isOk: true,
-      text: `${whoText(member)}: skipped, because it seems to belong to another cluster`,
-    })),
-    ...(more > 0 ? [{ isOk: false, text: `${more} more members were not contacted` }] : []),
+    ...members.filter(goal.isForeign).map((member) => {
+      const text = `${whoText(member)}: skipped, because it seems to belong to another cluster`;
+      return aboutMember(member, { isOk: true, text });
+    }),
+    more > 0 && { subject: 'ring', isOk: false, text: `${more} more members were not contacted` },
   ];
+  return lines.filter((line) => line !== false);
+}
+
+type Judgement = Pick<ResultLine, 'isOk' | 'text' | 'isRefusedStep'>;
+
+function aboutMember({ name, address }: FleetMember, judgement: Judgement): ResultLine {
+  return { subject: 'member', name, address, ...judgement };
 }
 
 function whoText({ name, address }: FleetMember): string {
@@ -130,6 +132,10 @@ function whoText({ name, address }: FleetMember): string {
 }
 
 export function sayMember(asked: FleetMember, answer: StageReply, goal: Criteria): ResultLine {
+  return aboutMember(asked, judgeMember(asked, answer, goal));
+}
+
+function judgeMember(asked: FleetMember, answer: StageReply, goal: Criteria): Judgement {
   const { name, isGone, whySkipped } = asked;
   const who = whoText(asked);
   if ('why' in answer) {
@@ -158,11 +164,11 @@ export function sayMember(asked: FleetMember, answer: StageReply, goal: Criteria
   return { isOk: isGone, text: `${who}: the fence at that address belongs to another member` };
 }
 
-function sayFence(who: string, row: FenceResult, { stages }: Criteria): ResultLine {
+function sayFence(who: string, row: FenceResult, { stages, wanted }: Criteria): Judgement {
   const { from, stage, error } = row;
   if (isStarting(row))
     return { isOk: true, text: `${who}: its app has not gossiped yet; the fence will start at the ring's stage` };
   if (error !== undefined) return { isOk: false, text: `${who}: ${error}`, isRefusedStep: true };
   if (!stages.includes(stage)) return { isOk: false, text: `${who}: it reports stage ${stage}` };
-  return { isOk: true, text: from === stage ? `${who}: already at ${stage}` : `${who}: ${from} -> ${stage}` };
+  return { isOk: true, text: `${who}: ${fenceChangeText(from, stage, wanted)}` };
 }

@@ -1,32 +1,31 @@
-/** `ringfence stage --fleet`: changes the stage of all fences of a ring, across all processes. */
+/** `ringfence stage --fleet`: checks a stage change at all fences of a ring, applies it, and prints the result. */
 
-import { setTimeout as sleep } from 'node:timers/promises';
-import { Refusal } from '../../../base/terminal/print.ts';
+import { EXIT } from '../../../base/process/exit.ts';
+import { type Block, paragraph } from '../../../base/terminal/layout.ts';
+import { print, Refusal } from '../../../base/terminal/print.ts';
 import { type Text, toned } from '../../../base/terminal/text.ts';
 import { highestOrder, orderAfter, type StepOrder } from '../../../control/adoption/manual-step.ts';
+import type { FleetChange } from '../../../control/api/fleet-change.ts';
 import { STAGE_INDEX, STAGES, type Stage } from '../../../core/policy/stage.ts';
 import { shellWord } from '../../../core/protocol/codec/text.ts';
-import { hasToken, isWrongToken } from '../../../report/admin/auth.ts';
-import { type AdminCall, AdminRefusal, adminAt, askEach, callAdmin, whyUnanswered } from '../client/admin.ts';
-import type { GatewayAt } from '../client/other-gateways.ts';
-import { readFenceResults } from '../client/stage-results.ts';
+import { hasToken } from '../../../report/admin/auth.ts';
+import { adminAt } from '../client/admin.ts';
 import { type CheckedStep, isStarting } from './checked-step.ts';
-import { type FleetFlags, type FleetMember, type FleetRing, fleetOf, LIST_MS, membersAt } from './fleet-members.ts';
+import { changeFleet } from './fleet-change.ts';
+import { type FleetFlags, type FleetMember, type FleetRing, fleetOf, LIST_MS } from './fleet-members.ts';
+import { askFleet, askStage, stageCalls } from './fleet-requests.ts';
 import {
   type Criteria,
   type FleetReplies,
-  finish,
   type ResultLine,
   resultLines,
   rowsOf,
-  type StageReply,
-  sayMember,
   sayRound,
-  unguarded,
+  stagesMeeting,
 } from './fleet-results.ts';
 import { effectsOfChange } from './objections.ts';
 import { listReasons } from './reasons.ts';
-import { remark, restartWarnings } from './remark.ts';
+import { remark } from './remark.ts';
 import { withoutResolvedObjections } from './resolved-objections.ts';
 
 /**
@@ -47,22 +46,7 @@ const GATEWAYS_FIRST_MS = LIST_MS + 500;
  */
 const STEP_MS = 10_000;
 
-/** The time limit for finding the members that joined while `stepFleet` ran, and for changing their stage. */
-const NEWCOMERS_MS = 5_000;
-
-/** How many fences are asked for the members that joined, one after the other. */
-const LIST_ATTEMPTS_MAX = 3;
-
-/** The delay before retrying a fence that was in the middle of a stage change. */
-const AGAIN_MS = 200;
-
 const THERE = toned('command', 'ringfence stage observe --force   # or accept, if the fence cannot run at observe');
-
-/**
- * The stages at which filtering counts as turned off. `accept` is included because a fence that must add or remove the
- * cluster label for its app cannot go lower.
- */
-export const OPEN_STAGES = ['observe', 'accept'];
 
 /**
  * Runs `ringfence stage observe --fleet --force`, the emergency command to use when fences have split a ring. It asks
@@ -71,31 +55,24 @@ export const OPEN_STAGES = ['observe', 'accept'];
  */
 export async function openFleet(flags: FleetFlags, timeMs: number = OPEN_MS): Promise<number> {
   const fleet = await fleetOf(flags);
-  // Quarantined members are contacted too, because quarantine may have mistaken one of the ring's own members for a
-  // foreign one.
+  // In a ring that fences have split, gossip is wrong about who is dead or foreign. So a listed pod must always
+  // confirm, and quarantined members are contacted too.
   const goal: Criteria = {
-    stages: OPEN_STAGES,
+    wanted: 'observe',
+    stages: stagesMeeting('observe'),
     needsGateways: false,
-    mayBeSilent: ({ isGone }) => isGone,
-    isForeign: ({ isForeign }) => isForeign,
+    mayBeSilent: ({ isGone, isListed }) => isGone && !isListed,
+    isForeign: ({ isForeign, isListed }) => isForeign && !isListed,
   };
   needToken(flags, fleet, goal, THERE);
-  const untilMs = performance.now() + timeMs;
-  const callAt = callsOf(flags, { label: fleet.label, stage: 'observe', force: true }, newOrder(fleet));
-  const change = (admin: string) => insist(callAt(admin), untilMs);
-  const { round, done } = askFleet(fleet, goal, change, GATEWAYS_FIRST_MS);
-  // An unresponsive member uses up all the time. So look for new members after half of it at the latest.
-  await Promise.race([done, sleep(timeMs / 2, undefined, { ref: false })]);
-  const newcomers = await changeNewcomers(flags, fleet, goal, round, callAt, untilMs);
-  await done;
-  const said = [...sayRound(flags, fleet, goal, round), ...sayNewcomers(fleet, goal, round, newcomers)];
-  const rows = [...round.answers.values()].flatMap(rowsOf);
-  const isPassedOn = fleet.gateways !== undefined && rows.length > 0 && said.some(({ isOk }) => !isOk);
+  const request = { order: newOrder(fleet), goal, timeMs, gatewaysFirstMs: GATEWAYS_FIRST_MS };
+  const { change, fences } = await changeFleet(flags, fleet, { stage: 'observe', force: true, ...request });
+  const isPassedOn = fleet.gateways !== undefined && fences.length > 0 && !change.isConfirmed;
   const follows = remark(
     'note',
     'gateways installed by the Helm chart apply a missed stage change automatically once they are reachable again',
   );
-  return finish(said, 'FAILED', THERE, [...restartWarnings(rows), ...(isPassedOn ? [follows] : [])]);
+  return printChange(flags, change, THERE, [...warningsOf(change), ...(isPassedOn ? [follows] : [])]);
 }
 
 /**
@@ -118,17 +95,18 @@ export async function checkFleet(stage: Stage, flags: FleetFlags, timeMs: number
       : ` --ring ${shellWord(fleet.ring)}   # in the gateway's pod on each member's node`;
   const there = toned('command', `ringfence stage ${stage}${force ? ' --force' : ''}${ring}`);
   const goal: Criteria = {
-    stages: stage === 'observe' ? OPEN_STAGES : [stage],
+    wanted: stage,
+    stages: stagesMeeting(stage),
     needsGateways: true,
     mayBeSilent: ({ isExpected }) => !isExpected,
     isForeign: ({ isForeign, isQuarantined }) => isForeign || isQuarantined,
   };
   needToken(flags, fleet, goal, there);
-  const body = { label: fleet.label, stage, force };
   const proposed = newOrder(fleet);
-  const checkAt = callsOf(flags, { ...body, check: true }, proposed);
-  const check = (admin: string) => ask({ ...checkAt(admin), timeoutMs: timeMs });
-  const { round: checked, done } = askFleet(fleet, goal, check, timeMs + LIST_MS);
+  const checkAt = stageCalls(flags, fleet, { stage, force, check: true }, proposed);
+  const check = (admin: string) => askStage({ ...checkAt(admin), timeoutMs: timeMs });
+  const gatewaysFirstMs = timeMs + LIST_MS;
+  const { round: checked, done } = askFleet(fleet, goal, check, gatewaysFirstMs);
   await done;
   // Users force a ring to a lower stage to reconnect a member that has no fence. Such a member cannot respond to this
   // command. So a forced change to a lower stage must not require a response from every member.
@@ -136,106 +114,52 @@ export async function checkFleet(stage: Stage, flags: FleetFlags, timeMs: number
   const results = sayRound(flags, fleet, { ...goal, ...excused, stages: STAGES }, checked);
   const fences = [...checked.answers.values()].flatMap(rowsOf);
   const take = async (): Promise<number> => {
-    const untilMs = performance.now() + timeMs;
-    const answers = new Map(checked.answers);
     // The sequence number came from the first process that was contacted, but other processes may have seen more stage
     // commands. So raise the number above the highest that any process reported. Keep this command's original
     // timestamp, because a late response may report a command that was issued after this one.
     const known = highestOrder(fences.map(({ lastOrder }) => lastOrder));
-    const callAt = callsOf(flags, body, { sequence: orderAfter(known, proposed).sequence, atMs: proposed.atMs });
-    const ready = [...answers.keys()].filter((admin) => rowsOf(answers.get(admin)).length > 0);
-    await askEach(ready, async (admin) => void answers.set(admin, await insist(callAt(admin), untilMs)));
+    const order = { sequence: orderAfter(known, proposed).sequence, atMs: proposed.atMs };
     // A member that responded to the check has a fence, so it must also respond now.
     const mayBeSilent = (member: FleetMember) =>
-      goal.mayBeSilent(member) && !ready.includes(adminAt(member.address, fleet.admin));
-    const round = { ...checked, answers };
-    const newcomers = await changeNewcomers(flags, fleet, goal, round, callAt, performance.now() + NEWCOMERS_MS);
-    const said = [
-      ...sayRound(flags, fleet, { ...goal, mayBeSilent }, round),
-      ...sayNewcomers(fleet, { ...goal, ...excused }, round, newcomers),
-    ];
-    const moved = [...answers.values()].flatMap(rowsOf).filter(({ error }) => error === undefined);
+      goal.mayBeSilent(member) && rowsOf(checked.answers.get(adminAt(member.address, fleet.admin))).length === 0;
+    const outcome = await changeFleet(flags, fleet, {
+      stage,
+      force,
+      order,
+      goal: { ...goal, mayBeSilent },
+      newcomerGoal: { ...goal, ...excused },
+      timeMs,
+      gatewaysFirstMs,
+      checked: checked.answers,
+    });
+    const moved = outcome.fences.filter(({ error }) => error === undefined);
     // A fence may warn that another fence is still at a higher stage (`fence_ahead`). Omit those warnings. By now, the
     // other fence has either changed to `stage` too, or is listed as a failure.
-    return finish(said, 'FAILED', there, [
-      ...effectsOfChange(withoutResolvedObjections(moved), 'fence_ahead'),
-      ...restartWarnings(moved),
-    ]);
+    const effects = effectsOfChange(withoutResolvedObjections(moved), 'fence_ahead');
+    return printChange(flags, outcome.change, there, [...effects, ...warningsOf(outcome.change)]);
   };
   return { fences, reasons: resultLines(results, false), refusal: refusalOf(stage, results, there), take };
 }
 
-/** The responses of the members that joined while the command ran, or why no fence could list them. */
-type Newcomers = ReadonlyMap<FleetMember, StageReply> | { readonly why: string };
-
 /**
- * A fence that started just before the stage change has taken the ring's earlier stage, and may be missing from the
- * list of members that the command started with. If it stayed at that stage, the other fences could cut it off. So list
- * the members again, and send the same request to the new ones. A fence that starts later takes the new stage.
+ * Prints the successes, and throws a Refusal that lists any failures. Keep the form `FAILED  NAME ADDRESS: WHY`, which
+ * the kubectl plugin of 0.3.0 parses.
  */
-async function changeNewcomers(
-  flags: FleetFlags,
-  fleet: FleetRing,
-  goal: Criteria,
-  round: FleetReplies,
-  callAt: (admin: string) => AdminCall,
-  untilMs: number,
-): Promise<Newcomers> {
-  const answers = new Map<FleetMember, StageReply>();
-  // If the first process failed, the command reports that already.
-  if (round.answers.has(fleet.admin) && rowsOf(round.answers.get(fleet.admin)).length === 0) return answers;
-  const members = await listAgain(flags, fleet, round, untilMs);
-  if ('why' in members) return members;
-  const known = new Set(fleet.members.map(({ address }) => address));
-  const newcomers = unguarded({ ...fleet, members }, round).filter(
-    (member) => !known.has(member.address) && !goal.isForeign(member),
-  );
-  await askEach(newcomers, async (member) => {
-    answers.set(member, await insist(callAt(adminAt(member.address, fleet.admin)), untilMs));
-  });
-  return answers;
+function printChange(flags: FleetFlags, change: FleetChange, there: Text, remarks: readonly Block[]): number {
+  if (flags.json === true) {
+    process.stdout.write(`${JSON.stringify(change, null, 2)}\n`);
+    return change.isConfirmed ? EXIT.ok : EXIT.failure;
+  }
+  print([...resultLines(change.confirmations, true).map((line) => paragraph('', line, 4)), ...remarks]);
+  if (change.isConfirmed) return EXIT.ok;
+  throw new Refusal([
+    ...resultLines(change.confirmations, false).map((line) => paragraph(toned('bad', 'FAILED  '), line)),
+    ['run this command on each member that failed: ', there],
+  ]);
 }
 
-/** Asks the first fence for the members. Its pod may have been deleted by now, so falls back to other fences. */
-async function listAgain(
-  flags: FleetFlags,
-  fleet: FleetRing,
-  { answers }: FleetReplies,
-  untilMs: number,
-): Promise<readonly FleetMember[] | { readonly why: string }> {
-  const others = [...answers].flatMap(([admin, answer]) => {
-    const isOther = (fence: string) => admin !== fleet.admin || fence !== fleet.fence;
-    // A fence whose app has not gossiped yet knows no members.
-    const row = rowsOf(answer).find(({ fence, member }) => member !== null && isOther(fence));
-    // The first process has already responded for its own members, so they are not new, whichever fence lists them.
-    return row === undefined ? [] : { admin, fence: row.fence, localMembers: fleet.localMembers };
-  });
-  const sources = [fleet, ...others].slice(0, LIST_ATTEMPTS_MAX);
-  let why = '';
-  for (const source of sources) {
-    // A request to a deleted pod may hang, so leave time for the next fence.
-    const leftMs = untilMs - performance.now();
-    try {
-      return (await membersAt(flags, source, source === sources.at(-1) ? leftMs : leftMs / 2)).members;
-    } catch (error) {
-      why ||= whyUnanswered(error);
-    }
-  }
-  return { why };
-}
-
-function sayNewcomers(fleet: FleetRing, goal: Criteria, round: FleetReplies, newcomers: Newcomers): ResultLine[] {
-  if ('why' in newcomers) {
-    const text = 'no fence could list the members again, so any that joined during the change may have missed it';
-    return [{ isOk: false, text: `${text}: ${newcomers.why}` }];
-  }
-  // A slow gateway may have responded for a new member after the command contacted that member directly.
-  const direct = new Set(unguarded({ ...fleet, members: [...newcomers.keys()] }, round));
-  return [...newcomers].flatMap(([member, answer]) => {
-    // A new pod can be listed before it gossips, and before its fence starts.
-    const hasNotStarted = member.name === undefined && 'why' in answer && !answer.isRefusal;
-    return direct.has(member) && !hasNotStarted ? sayMember(member, answer, goal) : [];
-  });
+function warningsOf({ warnings }: FleetChange): readonly Block[] {
+  return warnings.map((text) => remark('warning', text));
 }
 
 function refusalOf(stage: string, results: readonly ResultLine[], there: Text): Refusal | undefined {
@@ -276,84 +200,4 @@ function needToken({ token }: FleetFlags, { members }: FleetRing, goal: Criteria
 /** Returns the sequence number and timestamp for a new `ringfence stage --fleet` command. */
 function newOrder({ lastOrder }: FleetRing): StepOrder {
   return orderAfter(highestOrder([lastOrder]), { atMs: Date.now() });
-}
-
-function callsOf(flags: FleetFlags, body: object, { sequence, atMs }: StepOrder): (admin: string) => AdminCall {
-  const path = `/api/v1/stage?fleet=${atMs}&sequence=${sequence}`;
-  return (admin) => ({ admin, path, token: flags.token, signs: admin !== flags.admin, body });
-}
-
-/**
- * Sends a request to the process at `--admin` and to the gateways. The gateways' addresses can come from the leader or
- * from the API server, and either source is enough. A NetworkPolicy may block a pod's admin port, so the gateways are
- * tried first. If no gateway has reported on a member within `gatewaysFirstMs`, the request also goes directly to that
- * member's address, on the same port as `--admin`. Responses are added to `round` until `done` resolves.
- */
-function askFleet(
-  fleet: FleetRing,
-  goal: Criteria,
-  askAt: (admin: string) => Promise<StageReply>,
-  gatewaysFirstMs: number,
-): { readonly round: FleetReplies; readonly done: Promise<unknown> } {
-  const answers = new Map<string, StageReply>();
-  const asked = new Set<string>();
-  const visit = async (admin: string | undefined) => {
-    if (admin === undefined || asked.has(admin)) return;
-    asked.add(admin);
-    answers.set(admin, await askAt(admin));
-  };
-  const gateways: GatewayAt[] = [];
-  const visitGateways = (found: readonly GatewayAt[] = []) => {
-    gateways.push(...found.filter(({ admin }) => admin !== undefined && !asked.has(admin)));
-    return askEach(found, ({ admin }) => visit(admin));
-  };
-  const { reported, listed } = fleet.gateways ?? {};
-  const first = Promise.all([visit(fleet.admin), visitGateways(reported), listed?.then(visitGateways)]);
-  const round = { answers, gateways };
-  const visitRest = async () => {
-    if (fleet.gateways !== undefined) await Promise.race([first, sleep(gatewaysFirstMs, undefined, { ref: false })]);
-    const rest = unguarded(fleet, round).filter((member) => !goal.isForeign(member));
-    await askEach(rest, ({ address }) => visit(adminAt(address, fleet.admin)));
-  };
-  return { round, done: Promise.all([first, visitRest()]) };
-}
-
-/** Never rejects. */
-async function ask(call: AdminCall): Promise<StageReply> {
-  try {
-    const results = readFenceResults(await callAdmin(call));
-    return results ?? { why: 'the process at that address is not a fence', isRefusal: false };
-  } catch (error) {
-    const why = whyUnanswered(error);
-    const isRefusal = error instanceof AdminRefusal;
-    return { why: `${why}${isRefusal ? versionHint(error, call) : ''}`, isRefusal };
-  }
-}
-
-/**
- * Returns a hint if the error suggests that the fence runs an older Ringfence release. Such a fence mistakes a
- * signature for a wrong token, or rejects the `check` key in the request body.
- */
-function versionHint({ answer, reason }: AdminRefusal, { signs }: AdminCall): string {
-  if (isWrongToken(answer) && signs) return ', or the fence is too old to support --fleet';
-  return reason?.startsWith('the body may hold')
-    ? ' (that fence is too old to check a stage change: upgrade it, or change one fence at a time)'
-    : '';
-}
-
-/** Retries the request until the fences at that address give a final response, or time runs out. Never rejects. */
-async function insist(call: AdminCall, untilMs: number): Promise<StageReply> {
-  let answer: StageReply = { why: 'timed out before it was contacted', isRefusal: false };
-  for (let leftMs = untilMs - performance.now(); leftMs > 0; leftMs = untilMs - performance.now()) {
-    const next = await ask({ ...call, timeoutMs: leftMs });
-    // The last attempt may have failed only because time ran out. If an earlier attempt got a refusal, return that
-    // refusal, which is more informative.
-    if ('why' in next) return 'why' in answer ? next : answer;
-    answer = next;
-    // Retry if a refusal may be temporary. Another stage change may be in progress. Or the fence may have learned
-    // something new about the members since the command asked whether the change is safe.
-    if (!answer.some((row) => row.final === false && !isStarting(row))) break;
-    await sleep(AGAIN_MS);
-  }
-  return answer;
 }

@@ -21,8 +21,13 @@ export function remark(kind: RemarkKind, text: string): Block {
   return paragraph(toned(TONES[kind], `  ${kind}: `), text, 4);
 }
 
-/** Returns warnings that restarting these fences would undo the stage change. There is one warning per cause. */
-export function restartWarnings(fences: readonly Pick<FenceResult, 'restart'>[]): readonly Block[] {
-  const causes = new Set(fences.flatMap(({ restart }) => restart ?? []));
-  return [...causes].map((text) => remark('warning', oneLine(text)));
+type Restartable = Pick<FenceResult, 'restart'>;
+
+/** Returns how restarting these fences would undo the stage change. There is one text per cause. */
+export function restartCauses(fences: readonly Restartable[]): readonly string[] {
+  return [...new Set(fences.flatMap(({ restart }) => restart ?? []))].map((text) => oneLine(text));
+}
+
+export function restartWarnings(fences: readonly Restartable[]): readonly Block[] {
+  return restartCauses(fences).map((text) => remark('warning', text));
 }

@@ -27,6 +27,7 @@ export interface StageFlags {
   readonly force?: boolean;
   readonly fleet?: boolean;
   readonly dryRun?: boolean;
+  readonly json?: boolean;
   /** How long to wait, such as "30m". */
   readonly wait?: string;
   readonly fence?: string;
@@ -45,6 +46,10 @@ export async function setStage(name: string, flags: StageFlags): Promise<number>
       oneLine(`ringfence: no stage named ${name}; the stages are: ${STAGES.join(', ')}`),
     ]);
   }
+  if (flags.json === true && (flags.fleet !== true || flags.wait !== undefined || flags.dryRun === true))
+    throw new CliError(EXIT.usage, [
+      'ringfence: --json needs --fleet, and cannot be combined with --wait or --dry-run',
+    ]);
   const check: CheckStep = (step) => (flags.fleet === true ? checkFleet(step, flags) : checkHere(step, flags));
   if (flags.wait !== undefined) return waitForStage(stage, { check, timeoutMs: waitMs(flags) });
   if (flags.dryRun === true) return dryRunStage(stage, check);

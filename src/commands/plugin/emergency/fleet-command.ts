@@ -1,55 +1,54 @@
-/** Runs `ringfence stage observe --fleet --force` in one gateway, and reads from its output which members it missed. */
+/** Runs `ringfence stage observe --fleet --force` in one gateway, and reads which members it missed. */
 
 import { SYSTEM_CLOCK } from '../../../base/process/clock.ts';
+import { oneLine } from '../../../base/process/exit.ts';
+import { fleetChangeSchema } from '../../../control/api/fleet-change.ts';
+import { isIntact, readResponse } from '../../../control/api/read.ts';
 import type { Pod } from '../../../inputs/kubernetes/pod.ts';
 import { withDeadline } from '../../check/deadline.ts';
 import type { Target } from '../../check/target.ts';
 import { execArgs } from '../exec.ts';
 import { collectKubectl, errorOf } from '../kubectl.ts';
+import { isEarlierRelease, readEarlierOutput } from './earlier-releases.ts';
+import type { FleetReport } from './outcome.ts';
 
 /** The timeout, including kubectl. The command itself needs at most five seconds. */
 const FLEET_MAX_MS = 15_000;
 
-/** The start of a line about a failure. Ringfence 0.1.0 prints the second form. */
-const FAILURE = /^(?:FAILED|NOT OPENED) {2}(.*)$/gm;
+/** `why` means that the command did not get as far as contacting the members. */
+export type FleetResult = FleetReport | { readonly why: string };
 
-/** A failure that is about a member, not a gateway: `[NAME ]ADDRESS: WHY`. */
-const MEMBER = /^(?:(.*?) )??(\d+(?:\.\d+){3}|[\da-f]*:[\da-f]*:[\da-f:.]*): /;
-
-/** The command's remarks about gateways that it missed. They are outdated once the plugin has contacted those. */
-const MISSED_GATEWAYS = /^(?:the gateway on | {2}note: gateways ).*\n/gm;
-
-export interface MissedMember {
-  readonly name: string | undefined;
-  readonly address: string;
-  /** The command's description of the member and the failure. */
-  readonly text: string;
-}
-
-export type FleetResult =
-  /** `isComplete` means that every member of the ring has confirmed the command. */
-  | { readonly stdout: string; readonly missed: readonly MissedMember[]; readonly isComplete: boolean }
-  /** The command did not get as far as contacting the members. */
-  | { readonly why: string };
-
-/** Never rejects. */
-export async function runFleetCommand(target: Target, pod: Pod, ring: string): Promise<FleetResult> {
-  const command = ['env', 'FORCE_COLOR=0', 'ringfence', 'stage', '--fleet', `--ring=${ring}`, 'observe', '--force'];
-  const run = (deadline: AbortSignal) => collectKubectl(target, execArgs(pod, [], command), deadline);
+/** `version` is the release that the gateway in `pod` runs. Never rejects. */
+export async function runFleetCommand(
+  target: Target,
+  pod: Pod,
+  version: string | undefined,
+  ring: string,
+): Promise<FleetResult> {
+  const isEarlier = isEarlierRelease(version);
+  const args = ['--fleet', `--ring=${ring}`, 'observe', '--force', ...(isEarlier ? [] : ['--json'])];
+  const command = execArgs(pod, [], ['env', 'FORCE_COLOR=0', 'ringfence', 'stage', ...args]);
   try {
+    const run = (deadline: AbortSignal) => collectKubectl(target, command, deadline);
     const { code, stdout, stderr } = await withDeadline(SYSTEM_CLOCK, FLEET_MAX_MS, run);
-    const failures = [...stderr.text().matchAll(FAILURE)].map(([, text = '']) => text);
-    if (code === 0 || (failures.length > 0 && stderr.hasRemoteExitCode())) {
-      const missed = failures.flatMap((text) => missedMemberOf(text) ?? []);
-      return { stdout: stdout.replace(MISSED_GATEWAYS, ''), missed, isComplete: code === 0 };
-    }
-    return { why: stderr.hasRemoteExitCode() && stderr.text() !== '' ? stderr.text() : errorOf(stderr).message };
+    if (code !== 0 && !stderr.hasRemoteExitCode()) return { why: errorOf(stderr).message };
+    const report = isEarlier ? readEarlierOutput(code === 0, stdout, stderr.text()) : readChange(stdout);
+    return report ?? { why: stderr.text() || 'its result is invalid' };
   } catch (error) {
     return { why: (error as Error).message };
   }
 }
 
-export function missedMemberOf(text: string): MissedMember | undefined {
-  const [, name, address] = MEMBER.exec(text) ?? [];
-  return address === undefined ? undefined : { name, address, text };
+function readChange(json: string): FleetReport | undefined {
+  const change = json.startsWith('{') ? readResponse(fleetChangeSchema, JSON.parse(json)) : undefined;
+  if (change === undefined || !isIntact(change)) return undefined;
+  // The plugin checks every gateway and its fences itself, so it keeps only the other failures.
+  const missed = change.confirmations
+    .filter(({ isOk, subject }) => !isOk && subject !== 'gateway' && subject !== 'fence')
+    .map(({ name, address, text }) => ({ name, address, text }));
+  const lines = [
+    ...change.confirmations.flatMap(({ isOk, subject, text }) => (isOk && subject !== 'gateway' ? oneLine(text) : [])),
+    ...change.warnings.map((text) => `  warning: ${oneLine(text)}`),
+  ];
+  return { stdout: lines.map((line) => `${line}\n`).join(''), missed, isComplete: change.isConfirmed };
 }

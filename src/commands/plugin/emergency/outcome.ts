@@ -3,12 +3,27 @@
 import { groups } from '../../../base/process/group-by.ts';
 import type { Pod } from '../../../inputs/kubernetes/pod.ts';
 import { memberNameOf } from '../../cli/client/adoption.ts';
-import { OPEN_STAGES } from '../../cli/stage/fleet.ts';
-import type { MissedMember } from './fleet-command.ts';
+import { stagesMeeting } from '../../cli/stage/fleet-results.ts';
 import type { GatewayFence, GatewayReport } from './scripts.ts';
 
 /** A gateway's last report, or the reason why it gave none. */
 export type GatewayOutcome = GatewayReport | { readonly why: string };
+
+export interface MissedMember {
+  readonly name: string | undefined;
+  /** Undefined for members that could not be listed. */
+  readonly address: string | undefined;
+  /** The command's description of the member and the failure. */
+  readonly text: string;
+}
+
+/** What `ringfence stage --fleet` has done. */
+export interface FleetReport {
+  readonly stdout: string;
+  readonly missed: readonly MissedMember[];
+  /** Whether every fence that its gateway knows of has confirmed. */
+  readonly isComplete: boolean;
+}
 
 export interface FailedNode {
   readonly node: string;
@@ -20,7 +35,7 @@ export function fencesIn(outcome: GatewayOutcome | undefined): readonly GatewayF
 }
 
 export function isLowered({ error, stage }: GatewayFence): boolean {
-  return error === undefined && OPEN_STAGES.includes(stage);
+  return error === undefined && stagesMeeting('observe').includes(stage);
 }
 
 /**
@@ -44,6 +59,11 @@ export function failedNodes(outcomes: ReadonlyMap<Pod, GatewayOutcome>): readonl
     .sort((a, b) => a.node.localeCompare(b.node));
 }
 
+/** Whether the ring's complete list of pods shows that the nodes that have not confirmed run none of its fences. */
+export function areOtherNodesUninvolved(fleet: FleetReport, outcomes: Iterable<GatewayOutcome>): boolean {
+  return fleet.isComplete && [...outcomes].flatMap(fencesIn).every(isLowered);
+}
+
 /** Returns those of `missed` that no gateway has lowered since. They have a sidecar, no fence, or a failed gateway. */
 export function stillMissed(
   missed: readonly MissedMember[],
@@ -52,7 +72,7 @@ export function stillMissed(
   const lowered = [...outcomes].flatMap(fencesIn).filter(isLowered);
   const addresses = new Set(lowered.flatMap(({ addresses }) => addresses ?? []));
   const names = new Set(lowered.flatMap(({ member = null }) => memberNameOf({ member }) ?? []));
-  return missed.filter(({ name, address }) => !addresses.has(address) && !(name !== undefined && names.has(name)));
+  return missed.filter(({ name = '', address = '' }) => !addresses.has(address) && !names.has(name));
 }
 
 function nodeOf({ node, unschedulable, name }: Pod): string {

@@ -5,12 +5,20 @@ import { type Block, paragraph } from '../../../base/terminal/layout.ts';
 import { print } from '../../../base/terminal/print.ts';
 import { count, toned } from '../../../base/terminal/text.ts';
 import type { Pod } from '../../../inputs/kubernetes/pod.ts';
+import { fenceChangeText } from '../../cli/stage/fleet-results.ts';
 import { restartWarnings } from '../../cli/stage/remark.ts';
 import type { Cluster } from '../context.ts';
 import { listCommand } from '../installation.ts';
-import { pluginError } from '../messages.ts';
+import { note, pluginError } from '../messages.ts';
 import type { FleetResult } from './fleet-command.ts';
-import { failedNodes, fencesIn, type GatewayOutcome, isLowered, stillMissed } from './outcome.ts';
+import {
+  areOtherNodesUninvolved,
+  failedNodes,
+  fencesIn,
+  type GatewayOutcome,
+  isLowered,
+  stillMissed,
+} from './outcome.ts';
 
 export interface Result {
   readonly cluster: Cluster;
@@ -35,6 +43,11 @@ export function printResult(result: Result): number {
     print([toned('good', oneLine(`Filtering is off in ring ${ring} on all nodes.`))]);
     return EXIT.ok;
   }
+  if (fleet !== undefined && 'isComplete' in fleet && areOtherNodesUninvolved(fleet, outcomes.values())) {
+    for (const { node, why } of nodes) note(`${node} has no pod of the ring, and did not respond: ${why}`);
+    print([toned('good', oneLine(`Filtering is off in ring ${ring} on all of its nodes.`))]);
+    return EXIT.ok;
+  }
   const lines: Block[] = failures.map((text) => paragraph(toned('bad', 'FAILED  '), oneLine(text)));
   if (nodes.length === 0) {
     lines.push('All gateways have confirmed. In any other fence, run: ringfence stage observe --force');
@@ -47,8 +60,7 @@ export function printResult(result: Result): number {
     );
   }
   print(lines, process.stderr);
-  // If every member has confirmed, the remaining nodes have no pod of the ring.
-  return fleet !== undefined && 'isComplete' in fleet && fleet.isComplete ? EXIT.ok : EXIT.failure;
+  return EXIT.failure;
 }
 
 /** Lists the fences of the gateways that the plugin contacted itself, in the format of the `--fleet` command. */
@@ -59,10 +71,9 @@ function directChanges({ contacted, outcomes }: Result): readonly Block[] {
       .map((row) => ({ pod, row })),
   );
   if (changes.length === 0) return [];
-  const lines = changes.map(({ pod, row: { fence, from, stage } }) => {
-    const change = from === stage ? `already at ${stage}` : `${from} -> ${stage}`;
-    return paragraph('  ', oneLine(`${fence} (${pod.node}): ${change}`), 4);
-  });
+  const lines = changes.map(({ pod, row: { fence, from, stage } }) =>
+    paragraph('  ', oneLine(`${fence} (${pod.node}): ${fenceChangeText(from, stage, 'observe')}`), 4),
+  );
   return ['Through kubectl exec:', ...lines, ...restartWarnings(changes.map(({ row }) => row))];
 }
 
@@ -70,7 +81,7 @@ function memberFailures(result: Result): readonly string[] {
   const { fleet, outcomes } = result;
   if (fleet === undefined) return [`among the gateways that responded, there is ${noSuchRing(result)}`];
   if ('why' in fleet) return [`members with sidecars, if there are any, were not contacted: ${fleet.why}`];
-  return stillMissed(fleet.missed, outcomes.values()).map(({ text }) => `member ${text}`);
+  return stillMissed(fleet.missed, outcomes.values()).map(({ address, text }) => (address ? `member ${text}` : text));
 }
 
 function noSuchRing({ ring, outcomes }: Result): string {

@@ -5,7 +5,7 @@
 
 import * as z from 'zod';
 import { SYSTEM_CLOCK } from '../../../base/process/clock.ts';
-import { string, strings } from '../../../control/api/fields.ts';
+import { optionalString, string, strings } from '../../../control/api/fields.ts';
 import { BRIEF_ADOPTION_PATH } from '../../../control/api/peer-fence.ts';
 import { isIntact, readResponse } from '../../../control/api/read.ts';
 import { type FenceResult, fenceResultSchema } from '../../../control/api/stage-change.ts';
@@ -45,9 +45,9 @@ const PRELUDE = `
     return answer;
   }
   async function read(host) {
-    const { node, fences } = await call(host, '${BRIEF_ADOPTION_PATH}');
+    const { version, node, fences } = await call(host, '${BRIEF_ADOPTION_PATH}');
     const rings = [...new Set(fences.map((fence) => fence.cluster))];
-    return { node, rings, fences: fences.filter((fence) => fence.cluster === ring) };
+    return { version, node, rings, fences: fences.filter((fence) => fence.cluster === ring) };
   }`;
 
 /** The addresses arrive on standard input, because the arguments of an `exec` are part of its URL. */
@@ -94,6 +94,7 @@ const LOWER = `${PRELUDE}
 const surveySchema = z.record(
   string,
   z.object({
+    version: optionalString,
     node: string,
     rings: strings,
     fences: z.array(fenceResultSchema.pick({ fence: true, member: true, stage: true }).extend({ origin: string })),
@@ -101,13 +102,14 @@ const surveySchema = z.record(
 );
 
 /** What LOWER prints besides the response to its stage request. */
-const loweredSchema = z.object({ rings: strings });
+const loweredSchema = z.object({ version: optionalString, rings: strings });
 
 /** A fence in a survey, which has `origin`, or its result of a stage request. */
 export type GatewayFence = Pick<FenceResult, 'stage'> & Partial<FenceResult> & { readonly origin?: string };
 
 /** What a gateway has said about itself. */
 export interface GatewayReport {
+  readonly version?: string | undefined;
   /** The names of all its rings. */
   readonly rings: readonly string[];
   /** Its fences in the chosen ring. */
@@ -146,7 +148,8 @@ export class GatewayScripts {
     const output = await this.#run(pod, LOWER, PROBE_MAX_MS);
     const fences = readFenceResults(output);
     if (fences === undefined) throw new Error('its response is invalid');
-    return { rings: readResponse(loweredSchema, output)?.rings ?? [], fences };
+    const { version, rings = [] } = readResponse(loweredSchema, output) ?? {};
+    return { version, rings, fences };
   }
 
   async #run(pod: Pod, script: string, maxMs: number, input?: string): Promise<unknown> {

@@ -135,6 +135,27 @@ t.test('what stays closed is named, with what to run there; the rest is open', a
   t.equal(other.stage(), 'enforce');
 });
 
+t.test('a listed pod must confirm, whatever gossip says about it', async (t) => {
+  const port = await freePort();
+  const listed = (host: number, change: Partial<Evidence>) =>
+    row({ name: `m-${host}`, address: `127.0.0.${host}`, listed: true, ...change });
+  const known = situation([listed(2, { state: 'dead' }), listed(3, { foreignLabel: Uint8Array.of(1) })]);
+  const relabelled = fenceOf('m-3');
+  await listen(t, 1, port, adminFence({}, { stage: 'enforce', situation: known, member: 'a-1' }));
+  await listen(t, 3, port, relabelled);
+  const admin = ['--admin', `http://127.0.0.1:${port}`, '--token', TOKEN];
+  const { code, stdout } = await ringfence([...OPEN, ...admin, '--json']);
+  t.strictSame([code, relabelled.stage()], [1, 'observe']);
+  const { isConfirmed, confirmations } = JSON.parse(stdout);
+  t.equal(isConfirmed, false);
+  matches(
+    t,
+    confirmations.filter(({ isOk }: { isOk: boolean }) => !isOk),
+    [{ subject: 'member', name: 'm-2', address: '127.0.0.2', text: /connection refused/ }],
+  );
+  matches(t, await ringfence([...OPEN, ...admin, '--json', '--dry-run']), { code: 64 });
+});
+
 t.test('a fence that is starting is known by its code, and one of an earlier release by its words', async (t) => {
   const released =
     'the stage is not known yet: once the app gossips, the fences of the first peers are asked; force sets it now';
@@ -152,7 +173,10 @@ t.test('an app that speaks otherwise than the wire: accept is as open as its fen
   const b = fenceOf('b-1', { labelModes: { sends: 'none', takes: 'none', wire: 'own' }, floor: 'accept' });
   await listen(t, 1, port, asked([['b-1', 2]]));
   await listen(t, 2, port, b);
-  matches(t, await openAll(t, port), { code: 0, stdout: /^b-1 127\.0\.0\.2: enforce -> accept$/m });
+  matches(t, await openAll(t, port), {
+    code: 0,
+    stdout: /^b-1 127\.0\.0\.2: enforce -> accept, its lowest stage, because it must translate/m,
+  });
   t.equal(b.stage(), 'accept');
 });
 

@@ -33,3 +33,9 @@ t.test('status exits with it only on request, and -o json means --json', async (
   t.strictSame([code, JSON.parse(stdout).fences.length], [2, 1]);
   t.strictSame(Object.keys(JSON.parse((await ringfence(['version', '-o', 'json'])).stdout)), ['version', 'commit']);
 });
+
+t.test("under the kubectl plugin, the status suggests the plugin's commands", async (t) => {
+  const env = { RINGFENCE_PROGRAM: 'kubectl ringfence --context prod' };
+  const { stdout } = await ringfence(['status', '--admin', await splitRing(t)], env);
+  t.ok(stdout.includes('run "kubectl ringfence --context prod rejoin --ring '), stdout);
+});

@@ -1,0 +1,25 @@
+/**
+ * Messages suggest `ringfence` commands as they run beside a fence. The readers of a GossipRing or of the kubectl
+ * plugin are outside the cluster, so their copy of a message gets a kubectl command instead. Pure.
+ */
+
+/** The environment variable in which the plugin tells a gateway's command how the user has called the plugin. */
+export const PROGRAM_VARIABLE = 'RINGFENCE_PROGRAM';
+
+/** The start of a command that any gateway can run. The other commands say on which node to run them. */
+const RING_COMMAND = /(?<!kubectl )(?:kubectl exec -n \S+ ds\/\S+ -- )?\bringfence (?=rejoin |stage \w+ --fleet )/g;
+
+export function execProgram(namespace: string, daemonSet: string): string {
+  return `kubectl exec -n ${namespace} ds/${daemonSet} -- ringfence`;
+}
+
+/** Makes the commands in `text` start with `program`. */
+export function withProgram(text: string, program: string): string {
+  return text.replace(RING_COMMAND, () => `${program} `);
+}
+
+/** Applies `withProgram` to every string in JSON data. */
+export function allWithProgram<Data>(data: Data, program: string): Data {
+  const rewrite = (_key: string, value: unknown) => (typeof value === 'string' ? withProgram(value, program) : value);
+  return JSON.parse(JSON.stringify(data), rewrite) as Data;
+}

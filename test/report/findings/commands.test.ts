@@ -1,0 +1,26 @@
+import t from 'tap';
+import { allWithProgram, execProgram, withProgram } from '../../../src/report/findings/commands.ts';
+
+const EXEC = execProgram('system', 'fence');
+const PLUGIN = "kubectl ringfence --context '$&'";
+
+t.test('a command for the whole ring gets the program of its reader', async (t) => {
+  for (const command of ['rejoin --ring a', 'stage accept --fleet --force --ring a']) {
+    const inGossipRing = withProgram(`Run "ringfence ${command}".`, EXEC);
+    t.equal(inGossipRing, `Run "kubectl exec -n system ds/fence -- ringfence ${command}".`);
+    t.equal(withProgram(inGossipRing, EXEC), inGossipRing);
+    t.strictSame(allWithProgram({ texts: [inGossipRing], count: 1 }, PLUGIN), {
+      texts: [`Run "${PLUGIN} ${command}".`],
+      count: 1,
+    });
+  }
+});
+
+t.test('other commands stay as they are', async (t) => {
+  for (const text of [
+    '"ringfence stage accept --force --ring a" on node b',
+    'ringfence check',
+    'kubectl ringfence rejoin ',
+  ])
+    t.equal(withProgram(text, EXEC), text);
+});
