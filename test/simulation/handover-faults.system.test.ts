@@ -85,7 +85,7 @@ t.test('a label rollout at observe is reported as a split, and the way forward e
   t.equal(seen.split.verdict, 'Split');
   matches(t, seen.split.findings, {
     code: 'labels_differ',
-    text: /^No label: .*agents-0 and .*agents-1\. Label "new": .*agents-2\. .* To go forward, .* To go back/,
+    text: /^No label: .*agents-0 and .*agents-1\. Label "new": .*agents-2\. .* To finish the rollout, .* To roll back/,
   });
   lacks(t, seen.split.later, /firewall|MTU|another ring|rejoin|accept is safe/);
   t.strictSame([seen.gaps, seen.verdict], [[], 'Isolated']);

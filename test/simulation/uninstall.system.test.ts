@@ -51,6 +51,17 @@ t.test('only a ring that needs its fences is lowered, one stage at a time, and g
   t.strictSame([seen.losses, seen.left], [[], ['', undefined]]);
 });
 
+t.test('one fence at observe does not make the others skip stages', async (t) => {
+  const steps = await play('mixed', ['agents'], async (world, ring) => {
+    await world.gateway('2').runStageCommand('observe', { ring: ring.id, force: true });
+    return stagesDuring(world, ring, runHook(world, 'lower'));
+  });
+  t.strictSame(
+    [steps[0], ...steps.filter((stages) => !stages.includes(','))],
+    ['enforce,observe', 'label', 'accept', 'observe'],
+  );
+});
+
 t.test('a ready gateway that does not respond fails each step', async (t) => {
   const seen = await play('silent', ['agents'], async (world, ring) => {
     const unblock = blockAdminPort(hostOf(world, '2'));

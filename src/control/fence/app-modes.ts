@@ -79,7 +79,10 @@ export class AppLabelWatch implements LabelVerifier {
   }
 
   async verifyLabel(label: Uint8Array, contact: AppContact): Promise<void> {
-    if (this.#parts.labels.current.learnsLabel) await this.#trials.run([label], contact);
+    if (this.#parts.labels.current.learnsLabel !== true) return;
+    // A request to check the known label repeats the whole check.
+    if (!this.#isUnexpected(label)) this.#verification = undefined;
+    await this.#trials.run([label], contact);
   }
 
   /**
@@ -129,6 +132,7 @@ export class AppLabelWatch implements LabelVerifier {
   /** The app has just responded to a ping with `label`. */
   async #learn(label: Uint8Array, contact: AppContact): Promise<void> {
     this.#contact = contact;
+    if (!this.#isUnexpected(label) && this.verifiesLabel() !== undefined) return;
     this.#verification = label.length > 0 ? await this.#tryWrongLabel(contact) : undefined;
     const { settings, labels, context, log } = this.#parts;
     const isNew = this.#isUnexpected(label);

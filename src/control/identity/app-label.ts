@@ -36,6 +36,7 @@ interface Trial {
   readonly contact: TrialContact;
   /** When a frame last suggested the labels. */
   readonly suggestedMs: number;
+  readonly isRetry?: true;
 }
 
 export class LabelTrials {
@@ -65,14 +66,15 @@ export class LabelTrials {
   retry(): void {
     const nowMs = this.#options.clock.now();
     this.#inconclusive.prune(({ suggestedMs }) => nowMs - suggestedMs > OPEN_JOIN_MS);
-    for (const trial of this.#inconclusive.values()) void this.#enqueue(trial);
+    for (const trial of this.#inconclusive.values()) void this.#enqueue({ ...trial, isRetry: true });
   }
 
   #enqueue(trial: Trial): Promise<void> {
     const key = trial.labels.map(hexOf).join();
     if (!this.#running.has(key) && this.#running.size < TRIALS_MAX) {
       this.#last = this.#last.then(async () => {
-        if (await this.#tryLabels(trial)) this.#inconclusive.delete(key);
+        const isOutdated = trial.isRetry && this.#inconclusive.get(key) === undefined;
+        if (isOutdated || (await this.#tryLabels(trial))) this.#inconclusive.delete(key);
         else this.#inconclusive.put(key, trial, false);
         this.#running.delete(key);
       });
@@ -87,6 +89,8 @@ export class LabelTrials {
     for (const label of labels) {
       const response = await this.#ping(label, contact);
       if (response === 'answered') {
+        // An app that accepts any label would also answer the older suggestions.
+        this.#inconclusive.prune(() => true);
         await this.#options.onAnswered(label, contact).catch(() => {});
         return true;
       }

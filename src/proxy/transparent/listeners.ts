@@ -49,15 +49,17 @@ export function listenersOn(calls: Syscalls, port: number): readonly Listener[] 
   return socketsOn(calls, IPPROTO_TCP, port)?.map(readListener);
 }
 
-/**
- * Returns the inodes of the sockets on `port` that have a connection or a datagram waiting for their program. A kernel
- * without the module udp_diag reports only connections.
- */
-export function backloggedSocketsOn(calls: Syscalls, port: number): readonly number[] {
+export interface BoundSocket {
+  readonly inode: number;
+  /** Whether a connection or a datagram is waiting for the socket's program. */
+  readonly hasBacklog: boolean;
+}
+
+/** Returns the TCP listeners and UDP sockets on `port`. The latter need the kernel module udp_diag. */
+export function boundSocketsOn(calls: Syscalls, port: number): readonly BoundSocket[] {
   return ([IPPROTO_TCP, IPPROTO_UDP] as const)
     .flatMap((protocol) => socketsOn(calls, protocol, port) ?? [])
-    .filter((message) => message.readUInt32LE(QUEUED_AT) > 0)
-    .map((message) => message.readUInt32LE(INODE_AT));
+    .map((message) => ({ inode: message.readUInt32LE(INODE_AT), hasBacklog: message.readUInt32LE(QUEUED_AT) > 0 }));
 }
 
 type Protocol = keyof typeof STATES;

@@ -14,7 +14,7 @@ import { type Absence, type Cut, type DataPath, type FenceContext, type OpenCoun
 import { OWN_NETWORK } from '../network.ts';
 import { AppCheck } from './app-check.ts';
 import { watchForMissingHold } from './hold/missing-hold.ts';
-import { SharedPortWatch } from './hold/shared-ports.ts';
+import { SharedPortWatch, trackOtherSockets } from './hold/shared-ports.ts';
 import { type BypassWatch, watchBypass } from './kernel/bypass.ts';
 import { createDeliveryTest, watchDelivery } from './kernel/delivery.ts';
 import { HOST_LAYOUT } from './kernel/layout.ts';
@@ -22,7 +22,7 @@ import { PortWatch, takenText } from './kernel/port-watch.ts';
 import { PROBE_EVERY_MS } from './kernel/port-watch-rules.ts';
 import { hasSecondGateway, proveRules } from './kernel/proof.ts';
 import { uidOfUser } from './kernel/users.ts';
-import { backloggedSocketsOn, listenersOn } from './listeners.ts';
+import { boundSocketsOn, listenersOn } from './listeners.ts';
 import type { TransparentOptions } from './options.ts';
 import { takeNetRaw } from './sockets.ts';
 import { type Family, inNamespace, loadSyscalls, type Syscalls } from './syscalls.ts';
@@ -141,7 +141,10 @@ export function createTransparentPath(
     engine: 'linux',
     async start() {
       refuseStart(uid);
-      appCalls = inNamespace(await loadSyscalls(), network.namespace);
+      const calls = inNamespace(await loadSyscalls(), network.namespace);
+      appCalls = calls;
+      const maySharePorts = calls.sharesPorts && options.hold !== undefined;
+      const onOpened = maySharePorts ? trackOtherSockets(() => boundSocketsOn(calls, options.proxyPort)) : undefined;
       families = network.inside(hasIpv6) ? [4, 6] : [4];
       if (families.length === 1)
         context.onFault({ code: 'ipv6_absent', message: 'this network namespace has no IPv6: only IPv4 is fenced' });
@@ -164,12 +167,12 @@ export function createTransparentPath(
         throw error;
       }
       stopAppChecks = app.start(SYSTEM_CLOCK);
-      const calls = appCalls;
-      if (calls.sharesPorts && options.hold !== undefined && fence !== undefined) {
+      if (onOpened !== undefined && fence !== undefined) {
         stopSharedPortWatch = sharedPorts.add({
           isShared: () => hasSecondGateway({ ...options, calls, families }),
-          backlogged: () => backloggedSocketsOn(calls, options.proxyPort),
-          setYielding: (isYielding) => status.set(STATUS.isBlocked, Number(isYielding)),
+          backlogged: onOpened(),
+          // A starting fence needs the frames, to learn its stage.
+          setYielding: (isYielding) => status.set(STATUS.isBlocked, Number(isYielding && !context.starting())),
         });
       }
       // The remaining checks do not run in a gateway. A gateway detects other programs on its pods' gossip ports

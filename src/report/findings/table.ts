@@ -189,8 +189,8 @@ const ROWS = {
       text: sentences(
         ...parts.map(({ label, who }) => `${label === '' ? 'No label' : `Label "${label}"`}: ${nameList(who)}.`),
         'These apps reject each other, because fences do not translate labels at observe.',
-        'To go forward, restart the remaining pods with the new label now.',
-        'To go back, restore the previous label, and restart the pods that have the new one. At enforce, you can then change the label without a split.',
+        'To finish the rollout, restart the remaining pods with the new label now.',
+        'To roll back, restore the previous label, and restart the pods that have the new one. At enforce, you can then change the label without a split.',
       ),
       short: 'Split: cluster labels differ',
     }),
@@ -869,7 +869,7 @@ const ROWS = {
     object: { reason: 'Held', effect: 'stalled' },
     hasOwnPlace: true,
     say: ({ id, stage, next }: { id: string; stage: Stage; next: Stage }) =>
-      `Someone manually lowered the ring to ${stage}. The manual change overrides the GossipRing's spec, the Helm values and auto. To undo it, run ringfence stage ${next} --fleet --ring ${shellWord(id)} in a gateway's pod.`,
+      `Someone manually lowered the ring to ${stage}. The manual change overrides the GossipRing's spec, the Helm values and auto. To undo it, run ringfence stage ${next} --fleet --ring ${shellWord(id)}.`,
   },
   stages_apart: {
     explains: ['members', 'exchanges', 'stability', 'harm'],
@@ -1070,7 +1070,7 @@ const ROWS = {
     scope: 'leader',
     level: 'warning',
     summary: 'Two rings use the same cluster label, so the label does not isolate them.',
-    remedy: 'Advance both rings to enforce, and then give one another label.',
+    remedy: 'Advance both rings to enforce, and then change one cluster label.',
     object: { reason: 'SharedLabel' },
     say: (what: string) => what,
   },

@@ -186,7 +186,9 @@ function unfinishedMembers({ otherLabel, unverified, unconfirmed, unknown }: Pro
 function whyFencesMatter({ ring, members, adoptsLabel, verdict }: HandoverFacts, label: string): string[] {
   const unchecked = members.filter(({ isIdle, unstoppedPeers }) => !isIdle && unstoppedPeers === undefined);
   if (unchecked.length > 0)
-    return [`It is not known yet whether the label would stop all traffic that is rejected for ${namesOf(unchecked)}.`];
+    return [
+      `The fences of ${namesOf(unchecked)} are still checking whether the label alone would block the peers they reject.`,
+    ];
   // A fence above `observe` rejects a member that has lost its fence, unless that member sends the fence's own label.
   const translating = members.find(({ stage, ringLabel }) => stage !== 'observe' && textOf(ringLabel) !== label);
   if (translating === undefined) return verdict === 'own' ? [] : [NOT_HEALTHY];

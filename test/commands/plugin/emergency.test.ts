@@ -106,14 +106,17 @@ t.test('a missed member counts as changed once a gateway reports its name or add
   matches(t, stillMissed(missed, [{ rings: [], fences }]), [{ name: 'c' }]);
 });
 
-t.test('a node that has not confirmed is excused only by a complete result, and never after a refusal', async (t) => {
+t.test('a node that has not confirmed is excused only by a complete result, and only if it has no fence', async (t) => {
   const complete = { stdout: '', missed: [], isComplete: true };
+  const onOneNode = (...outcomes: GatewayOutcome[]) =>
+    new Map(outcomes.map((outcome) => [{ name: 'g', node: 'n', ready: true } as Pod, outcome]));
   const silent = { why: 'timed out' };
-  t.equal(areOtherNodesUninvolved(complete, [silent]), true);
+  t.equal(areOtherNodesUninvolved(complete, onOneNode(silent)), true);
   t.equal(
-    areOtherNodesUninvolved(complete, [silent, { rings: [], fences: [{ stage: 'enforce', error: 'x' }] }]),
+    areOtherNodesUninvolved(complete, onOneNode({ rings: [], fences: [{ stage: 'enforce', error: 'x' }] })),
     false,
   );
-  t.equal(areOtherNodesUninvolved(readEarlierOutput(true, '', '') ?? complete, [silent]), false);
+  t.equal(areOtherNodesUninvolved(complete, onOneNode(silent, { rings: [], fences: [{ stage: 'observe' }] })), false);
+  t.equal(areOtherNodesUninvolved(readEarlierOutput(true, '', '') ?? complete, onOneNode(silent)), false);
   t.strictSame(['0.1.0', '0.3.0', '0.4.0', '0.30.0', '1.0.0'].map(isEarlierRelease), [true, true, false, false, false]);
 });

@@ -86,3 +86,13 @@ t.test('the repetition ends when the failed join is forgotten', async (t) => {
   await retryAfter(REFUSED_MS);
   t.strictSame(app.asked, ['own', 'own']);
 });
+
+t.test('once the app has answered, older suggestions are dropped', async (t) => {
+  const { app, suggest, retryAfter } = scene('new');
+  app.isStalled = true;
+  await suggest('old');
+  app.isStalled = false;
+  await suggest('new');
+  await retryAfter(REFUSED_MS);
+  t.strictSame(app.asked, ['old', 'new']);
+});

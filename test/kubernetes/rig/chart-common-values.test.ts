@@ -156,11 +156,16 @@ t.test('serviceAccount and rbac.create', { skip }, async (t) => {
     objects.filter((object) => !accounts.includes(object)),
     'serviceAccount.create=false omits only the accounts',
   );
+  const withoutRbac = render({ ...ALL_FEATURES, serviceAccount, rbac: { create: false } });
+  const isHook = ({ metadata }: (typeof objects)[number]) => metadata.annotations?.['helm.sh/hook'] !== undefined;
   t.strictSame(
-    render({ ...ALL_FEATURES, serviceAccount, rbac: { create: false } }),
-    objects.filter(({ apiVersion }) => apiVersion !== RBAC_API),
+    withoutRbac.filter((object) => !isHook(object)),
+    objects.filter((object) => !isHook(object) && object.apiVersion !== RBAC_API),
     'rbac.create=false omits only the roles and bindings',
   );
+  const hooks = withoutRbac.filter(isHook);
+  t.strictSame(hooks.map(({ kind }) => kind).sort(), ['DaemonSet', 'Job', 'Job']);
+  t.notOk(JSON.stringify(hooks).includes('remove-gate'), 'no hook waits for a ConfigMap that none may change');
   t.throws(() => render({ serviceAccount: { name: 'Not valid' } }), /serviceAccount\/name/);
 });
 

@@ -100,7 +100,7 @@ t.test('the fences are removable only if nothing needs them', async (t) => {
   const cases: readonly [LabelHandover, RegExp][] = [
     [decide([DONE, { ...other, verifiesLabel: false }]), /sent but not verified by b\./],
     [decide([DONE, { ...other, verifiesLabel: undefined }]), /verification is not confirmed for b\./],
-    [decide([DONE, { ...other, unstoppedPeers: undefined }]), /not known yet .* rejected for b\./],
+    [decide([DONE, { ...other, unstoppedPeers: undefined }]), /fences of b are still checking/],
     [decide([DONE, { ...other, unstoppedPeers: ['10.0.0.9'] }]), /accept the same label: 10\.0\.0\.9\./],
     [decide([DONE, { ...other, appLabel: undefined }]), /No gossip has shown the label of b/],
     [decide([DONE, { ...other, whyUndetectable: 'of this' }]), /label of b cannot be detected/],

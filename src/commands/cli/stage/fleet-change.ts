@@ -57,7 +57,8 @@ export async function changeFleet(flags: FleetFlags, fleet: FleetRing, request: 
     const checked = request.checked?.get(admin);
     return checked !== undefined && rowsOf(checked).length === 0 ? checked : insist(callAt(admin), untilMs);
   };
-  const { round, done } = askFleet(fleet, goal, changeAt, request.gatewaysFirstMs);
+  const withFences = [...(request.checked ?? [])].flatMap(([admin, reply]) => (rowsOf(reply).length > 0 ? admin : []));
+  const { round, done } = askFleet(fleet, goal, changeAt, request.gatewaysFirstMs, withFences);
   // An unresponsive member uses up all the time. So look for new members after half of it at the latest.
   await Promise.race([done, sleep(timeMs / 2, undefined, { ref: false })]);
   const newcomers = await changeNewcomers(flags, fleet, goal, round, callAt, untilMs);

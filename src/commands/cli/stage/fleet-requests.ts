@@ -31,13 +31,15 @@ export function stageCalls(
  * Sends a request to the process at `--admin` and to the gateways. The gateways' addresses can come from the leader or
  * from the API server, and either source is enough. A NetworkPolicy may block a pod's admin port, so the gateways are
  * tried first. If no gateway has reported on a member within `gatewaysFirstMs`, the request also goes directly to that
- * member's address, on the same port as `--admin`. Responses are added to `round` until `done` resolves.
+ * member's address, on the same port as `--admin`. The admin APIs in `known` are contacted at once. Responses are
+ * added to `round` until `done` resolves.
  */
 export function askFleet(
   fleet: FleetRing,
   goal: Criteria,
   askAt: (admin: string) => Promise<StageReply>,
   gatewaysFirstMs: number,
+  known: readonly string[] = [],
 ): { readonly round: FleetReplies; readonly done: Promise<unknown> } {
   const answers = new Map<string, StageReply>();
   const asked = new Set<string>();
@@ -52,7 +54,12 @@ export function askFleet(
     return askEach(found, ({ admin }) => visit(admin));
   };
   const { reported, listed } = fleet.gateways ?? {};
-  const first = Promise.all([visit(fleet.admin), visitGateways(reported), listed?.then(visitGateways)]);
+  const first = Promise.all([
+    visit(fleet.admin),
+    visitGateways(reported),
+    listed?.then(visitGateways),
+    askEach(known, visit),
+  ]);
   const round = { answers, gateways };
   const visitRest = async () => {
     if (fleet.gateways !== undefined) await Promise.race([first, sleep(gatewaysFirstMs, undefined, { ref: false })]);

@@ -1,6 +1,6 @@
 /**
  * The first step of the uninstall hook. It lowers the rings that need their fences to `observe`, where a member with a
- * fence can gossip with one that has none. A gateway that is not ready may stay silent, because the next step removes
+ * fence can gossip with one that has none. A gateway that is not ready need not respond, because the next step removes
  * its node's rules first.
  */
 
@@ -112,8 +112,9 @@ async function lowerRing(
   const fencesOf = ({ fences }: RunningGateway) => fences.filter(({ cluster }) => cluster === ring);
   const [first, ...others] = gateways.filter((gateway) => fencesOf(gateway).length > 0);
   const [fence] = first === undefined ? [] : fencesOf(first);
-  // The request would raise a fence that is lower already.
-  const isPassed = gateways.flatMap(fencesOf).some((one) => !one.starting && isBelow(one.stage, stage));
+  // The request also raises a fence that is lower already. That is right only if higher fences have cut it off.
+  const stages = gateways.flatMap(fencesOf).flatMap((one) => (one.starting ? [] : one.stage));
+  const isPassed = stages.some((one) => isBelow(one, stage)) && !stages.some((one) => isBelow(stage, one));
   if (first === undefined || fence === undefined || isPassed) return;
   const target = ({ node, admin }: RunningGateway) => ({ node, name: node, admin });
   const fleet: FleetRing = {

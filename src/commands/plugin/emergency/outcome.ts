@@ -60,8 +60,11 @@ export function failedNodes(outcomes: ReadonlyMap<Pod, GatewayOutcome>): readonl
 }
 
 /** Whether the ring's complete list of pods shows that the nodes that have not confirmed run none of its fences. */
-export function areOtherNodesUninvolved(fleet: FleetReport, outcomes: Iterable<GatewayOutcome>): boolean {
-  return fleet.isComplete && [...outcomes].flatMap(fencesIn).every(isLowered);
+export function areOtherNodesUninvolved(fleet: FleetReport, outcomes: ReadonlyMap<Pod, GatewayOutcome>): boolean {
+  const withFences = new Set(
+    [...outcomes].flatMap(([pod, outcome]) => (fencesIn(outcome).length > 0 ? nodeOf(pod) : [])),
+  );
+  return fleet.isComplete && failedNodes(outcomes).every(({ node }) => !withFences.has(node));
 }
 
 /** Returns those of `missed` that no gateway has lowered since. They have a sidecar, no fence, or a failed gateway. */

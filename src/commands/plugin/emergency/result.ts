@@ -43,7 +43,7 @@ export function printResult(result: Result): number {
     print([toned('good', oneLine(`Filtering is off in ring ${ring} on all nodes.`))]);
     return EXIT.ok;
   }
-  if (fleet !== undefined && 'isComplete' in fleet && areOtherNodesUninvolved(fleet, outcomes.values())) {
+  if (fleet !== undefined && 'isComplete' in fleet && areOtherNodesUninvolved(fleet, outcomes)) {
     for (const { node, why } of nodes) note(`${node} has no pod of the ring, and did not respond: ${why}`);
     print([toned('good', oneLine(`Filtering is off in ring ${ring} on all of its nodes.`))]);
     return EXIT.ok;

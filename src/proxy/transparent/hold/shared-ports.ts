@@ -3,17 +3,19 @@
  * them. They renew the same lease (lease.ts). If one of them stalls, the other's renewals would keep the kernel
  * fallback off, and the stalled gateway's share of the gossip would be lost.
  *
- * So a gateway that sees a socket on a shared port stay unread stops renewing the lease. The kernel fallback then
- * takes over, until the stalled gateway recovers and renews the lease itself.
+ * So a gateway that sees one of the other's sockets stay unread stops renewing the lease. The kernel fallback
+ * then takes over, until the stalled gateway recovers and renews the lease itself.
  */
 
 import { type Clock, every } from '../../../base/process/clock.ts';
+import type { BoundSocket } from '../listeners.ts';
 
-/** A socket counts as stalled if it has a backlog at two checks in a row. */
 export const SHARED_CHECK_MS = 250;
+/** A socket counts as stalled if it has a backlog at this many checks in a row, which span more than a lease. */
+export const STALLED_CHECKS = 3;
 /**
  * How long the lease is left to the other gateway after a stall. The kernel fallback bypasses the sockets, so they
- * show nothing meanwhile, and each return to a gateway that is still starved loses some gossip.
+ * show nothing meanwhile, and switching back to a stalled gateway loses some gossip each time.
  */
 export const YIELD_MS = 30_000;
 
@@ -21,10 +23,22 @@ export const YIELD_MS = 30_000;
 export interface ProxyPort {
   /** Whether another gateway has it open too. */
   isShared(): boolean;
-  /** Identifies the sockets of both gateways that have a backlog. */
+  /** Identifies the other gateway's sockets that have a backlog. */
   backlogged(): readonly number[];
   /** Stops or resumes the renewals of the fence's lease. */
   setYielding(isYielding: boolean): void;
+}
+
+/**
+ * Call it before the fence opens its sockets on the proxy port, and call the result afterwards. The two calls tell the
+ * fence's own sockets from those of another gateway.
+ */
+export function trackOtherSockets(read: () => readonly BoundSocket[]): () => ProxyPort['backlogged'] {
+  const earlier = new Set(read().map(({ inode }) => inode));
+  return () => {
+    const own = new Set(read().flatMap(({ inode }) => (earlier.has(inode) ? [] : inode)));
+    return () => read().flatMap(({ inode, hasBacklog }) => (hasBacklog && !own.has(inode) ? inode : []));
+  };
 }
 
 export class SharedPortWatch {
@@ -32,7 +46,8 @@ export class SharedPortWatch {
   /** The port that has waited longest for its check comes first. */
   readonly #ports = new Set<ProxyPort>();
   #shared: readonly ProxyPort[] = [];
-  #backlogged: ReadonlySet<number> = new Set();
+  /** For each socket with a backlog, the number of checks in a row that have found one. */
+  #backlogs: ReadonlyMap<number, number> = new Map();
   #stalledMs = Number.NEGATIVE_INFINITY;
   #cancel = (): void => {};
 
@@ -57,8 +72,8 @@ export class SharedPortWatch {
     this.#shared = mayBeShared ? [...this.#ports].filter((port) => port.isShared()) : [];
     const backlogged = this.#shared.flatMap((port) => port.backlogged());
     const nowMs = this.#clock.now();
-    if (backlogged.some((socket) => this.#backlogged.has(socket))) this.#stalledMs = nowMs;
-    this.#backlogged = new Set(backlogged);
+    this.#backlogs = new Map(backlogged.map((socket) => [socket, (this.#backlogs.get(socket) ?? 0) + 1]));
+    if ([...this.#backlogs.values()].some((checks) => checks >= STALLED_CHECKS)) this.#stalledMs = nowMs;
     // A stall affects a whole process, including the pods that have no gossip waiting at this moment.
     for (const port of new Set([...before, ...this.#shared]))
       port.setYielding(this.#shared.includes(port) && nowMs - this.#stalledMs < YIELD_MS);

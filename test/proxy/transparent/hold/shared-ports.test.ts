@@ -1,6 +1,12 @@
 /** test/long/stalled-successor.test.ts runs this with two real gateways. */
 import t from 'tap';
-import { SHARED_CHECK_MS, SharedPortWatch, YIELD_MS } from '../../../../src/proxy/transparent/hold/shared-ports.ts';
+import {
+  SHARED_CHECK_MS,
+  SharedPortWatch,
+  STALLED_CHECKS,
+  trackOtherSockets,
+  YIELD_MS,
+} from '../../../../src/proxy/transparent/hold/shared-ports.ts';
 import { createFakeClock } from '../../../base/process/fake-clock.ts';
 
 function scene(isShared: readonly boolean[]) {
@@ -22,7 +28,7 @@ function scene(isShared: readonly boolean[]) {
 
 t.test('a backlog that lasts makes all shared ports yield, for a while', async (t) => {
   const { clock, first, check, yielding } = scene([true, true, false]);
-  for (const backlog of [[1], [2], [1]]) {
+  for (const backlog of [[1], [1], [2], [1], [1]]) {
     first.backlog = backlog;
     await check(1);
   }
@@ -38,7 +44,7 @@ t.test('a backlog that lasts makes all shared ports yield, for a while', async (
 t.test('the lease is renewed again as soon as the other gateway has gone', async (t) => {
   const { first, check } = scene([true]);
   first.backlog = [1];
-  await check(2);
+  await check(STALLED_CHECKS);
   t.equal(first.isYielding, true);
   first.isShared = false;
   await check(1);
@@ -52,4 +58,13 @@ t.test('without a second gateway, one port is queried at a time, and a backlog c
   for (const { remove } of ports) remove();
   await check(6);
   t.strictSame([ports.map(({ queries }) => queries), first.isYielding], [[2, 2, 2], false]);
+});
+
+t.test("only the other gateway's sockets count, whether it opened them earlier or later", async (t) => {
+  const inodes = [1];
+  const onOpened = trackOtherSockets(() => inodes.map((inode) => ({ inode, hasBacklog: true })));
+  inodes.push(2);
+  const backlogged = onOpened();
+  inodes.push(3);
+  t.strictSame(backlogged(), [1, 3]);
 });
