@@ -139,7 +139,7 @@ t.test('a refused spec and a forced opening stall the ring', async (t) => {
   t.equal(conditionsOf(statusOf([node('n1')], { specError: 'spec.wire is wrong' }))[3], 'Stalled True InvalidSpec');
   const held = statusOf([node('n1', { fences: [reportedFence('a', { isHeld: true })] })], ACCEPT);
   t.equal(conditionsOf(held)[0], 'Ready False Held');
-  matches(t, messageOf(held), /run ringfence stage accept --fleet --ring tempo in /);
+  matches(t, messageOf(held), /run ringfence stage accept --fleet --ring tempo\./);
 });
 
 t.test('while no app gossips, the ring is where it was', async (t) => {
