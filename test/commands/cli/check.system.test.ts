@@ -7,6 +7,7 @@ import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import t, { type Test } from 'tap';
 import { VERSION } from '../../../src/base/process/version.ts';
+import { LABEL_CHANGE_RISK } from '../../../src/report/handover/app-settings.ts';
 import { lacks, matches } from '../../matches.ts';
 import { gatewayPod, lokiPod, makePod, pendingGatewayPod } from '../../modes/gateway/pods.ts';
 import {
@@ -84,10 +85,10 @@ t.test('findings first, a line for each ring, and then the command', async (t) =
 
 MERGED   b.default  1 member
   - It has merged with c.default, and lists 1 foreign member: c-0-0a1b2c3d at ${c[0].self.Addr}:7946.
-  - The cluster label is missing on all of its members, so any other unlabelled ring can merge with this one.
+  - The cluster label is missing on all of its members, so any other unlabelled ring can merge with this one. ${LABEL_CHANGE_RISK}
 MERGED   c.default  1 member
   - It has merged with b.default, and lists 1 foreign member: b-0-0a1b2c3d at ${b[0].self.Addr}:7946.
-  - The cluster label is missing on all of its members, so any other unlabelled ring can merge with this one.
+  - The cluster label is missing on all of its members, so any other unlabelled ring can merge with this one. ${LABEL_CHANGE_RISK}
 healthy  a.default  2 members, label 'a?[2J'
 
 Only gossip and hash rings were checked, not whether the apps work.
