@@ -72,10 +72,13 @@ const CONSTANTS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
     HEADER_BYTES: 'NLMSG_HDRLEN',
     REQUEST_BYTES: `NLMSG_LENGTH(${size('inet_diag_req_v2')})`,
     // TCP_LISTEN is in a header of glibc that cannot stand beside linux/tcp.h.
-    LISTENING: '1 << BPF_TCP_LISTEN',
+    'STATES[IPPROTO_TCP]': '1 << BPF_TCP_LISTEN',
+    'STATES[IPPROTO_UDP]': '1 << BPF_TCP_CLOSE',
+    IPPROTO_UDP: 'IPPROTO_UDP',
     QUEUED_AT: inMessage('idiag_rqueue'),
     BACKLOG_AT: inMessage('idiag_wqueue'),
     UID_AT: inMessage('idiag_uid'),
+    INODE_AT: inMessage('idiag_inode'),
   },
   'src/proxy/transparent/kernel/rule-changes.ts': {
     ...sameNames('NETLINK_ROUTE', 'AF_NETLINK'),
