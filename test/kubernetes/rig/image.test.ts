@@ -136,6 +136,8 @@ t.test('the image', { skip }, async (t) => {
     const first = `mount --bind ${netns} ${netns}; mount --make-shared ${netns}\n${mount(a1)}${mount(b1)}`;
     const env = { NODE_NAME: node.name, RINGFENCE_TOKEN: '0123456789abcdef0123456789abcdef' };
     let runs = 0;
+    // Kubernetes mounts an empty directory for an optional ConfigMap that does not exist.
+    const gate = lab.directory('gate');
     const run = (container: Container, results: string, prepare = first) =>
       startContainer(
         image,
@@ -143,7 +145,7 @@ t.test('the image', { skip }, async (t) => {
         {
           host: node,
           directory: lab.directory(`container-${runs++}`),
-          volumes: { config: files, state, netns, removal, 'cni-results': results },
+          volumes: { config: files, state, netns, removal, gate, 'cni-results': results },
           prepare,
         },
       );
