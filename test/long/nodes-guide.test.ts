@@ -1,6 +1,6 @@
 /**
  * Runs the commands of docs/install/kubernetes.md on real nodes, from an unprotected ring to its own cluster label and
- * no Ringfence. Meanwhile, clients write and read traces, and fire alerts at real Alertmanagers. Each ring has an
+ * no Ringfence. Meanwhile, clients write and read data, and fire alerts at real Alertmanagers. Each ring has an
  * unfenced control, which makes the same single rollout.
  */
 import { readFileSync } from 'node:fs';
@@ -28,24 +28,24 @@ import {
   CHART_VERSION,
   clientLog,
   installServingRing,
-  SERVING_TEMPO,
+  SERVING_LOKI,
   startClient,
 } from '../kubernetes/rig/nodes/serving-rings.ts';
 import { installPackage } from '../lab/package.ts';
 import { requireNodes } from '../lab/tools.ts';
 import { matches } from '../matches.ts';
 
-const GUIDE = readFileSync('docs/install/kubernetes.md', 'utf8').replace(/\btraces\b/g, NAMESPACE);
-const TEMPO: Ring = { name: 'tempo', app: 'dskit', isFenced: true, shape: SERVING_TEMPO };
+const GUIDE = readFileSync('docs/install/kubernetes.md', 'utf8').replace(/\blogging\b/g, NAMESPACE);
+const LOKI: Ring = { name: 'loki', app: 'dskit', isFenced: true, shape: SERVING_LOKI };
 const ALERTS: Ring = { name: 'alerts', app: 'alertmanager', isFenced: true };
-const CONTROL_TEMPO: Ring = { ...TEMPO, name: 'control-dskit', isFenced: false };
+const CONTROL_LOKI: Ring = { ...LOKI, name: 'control-dskit', isFenced: false };
 const CONTROL_ALERTS: Ring = { ...ALERTS, name: 'control-pager', isFenced: false };
-const FENCED = [TEMPO, ALERTS];
-const RINGS = [...FENCED, CONTROL_TEMPO, CONTROL_ALERTS];
+const FENCED = [LOKI, ALERTS];
+const RINGS = [...FENCED, CONTROL_LOKI, CONTROL_ALERTS];
 /** The last replica pages 30 s after an alert, unless it has heard that another one has. */
 const LAST_PAGE_MS = 35_000;
 
-t.test('Tempo and Loki from start to finish', { skip: requireNodes() }, async (t) => {
+t.test('Loki from start to finish', { skip: requireNodes() }, async (t) => {
   process.env['PATH'] = `${installPackage(t)}:${process.env['PATH']}`;
   const cluster = await startCluster(t);
   await prepareRings(cluster, []);
@@ -70,7 +70,7 @@ t.test('Tempo and Loki from start to finish', { skip: requireNodes() }, async (t
     const script = take(words)
       .replace(/^```.*$/gm, '')
       .replace(/^helm install .*/m, `$& --set ${BUSY_NODE}`)
-      .replace('CHART --version VERSION', `${charts.get(TEMPO)} --version ${CHART_VERSION}`);
+      .replace('CHART --version VERSION', `${charts.get(LOKI)} --version ${CHART_VERSION}`);
     return cluster.run('bash', '-ec', script);
   };
   const upgrade = (ring: Ring, flag: string) =>
@@ -79,7 +79,7 @@ t.test('Tempo and Loki from start to finish', { skip: requireNodes() }, async (t
   const steps: Record<string, (t: Test) => Promise<unknown>> = {
     async check(t) {
       // The command fails for a ring without a label.
-      matches(t, await run('ringfence check').catch(String), /NO LABEL +tempo\.rings/);
+      matches(t, await run('ringfence check').catch(String), /NO LABEL +loki\.rings/);
     },
     async install() {
       take('docker build');
@@ -103,23 +103,23 @@ t.test('Tempo and Loki from start to finish', { skip: requireNodes() }, async (t
     },
     async 'hand over'(t) {
       for (const ring of FENCED) await waitFor(cluster, ring, 'jsonpath={.status.labelHandover.state}=available');
-      const [ofTempo = '', ofAlerts = ''] = await Promise.all(FENCED.map((ring) => helmFlagOf(cluster, ring)));
-      t.ok(GUIDE.includes(ofTempo.replace(/=.*/, '=')), `the guide sets the value that the status gives: ${ofTempo}`);
-      for (const ring of [CONTROL_TEMPO, CONTROL_ALERTS]) {
+      const [ofLoki = '', ofAlerts = ''] = await Promise.all(FENCED.map((ring) => helmFlagOf(cluster, ring)));
+      t.ok(GUIDE.includes(ofLoki.replace(/=.*/, '=')), `the guide sets the value that the status gives: ${ofLoki}`);
+      for (const ring of [CONTROL_LOKI, CONTROL_ALERTS]) {
         const { failed, repeated } = resultsOf(cluster, ring);
         t.strictSame([...failed, ...repeated], [], `${ring.name} works until its label rollout`);
       }
       await upgrade(ALERTS, ofAlerts);
       await upgrade(CONTROL_ALERTS, ofAlerts.replace(/=.*/, '=control'));
-      await upgrade(CONTROL_TEMPO, ofTempo.replace(/=.*/, '=control'));
-      await Promise.all([run('LABEL='), untilPartlyDone(cluster, TEMPO)]);
+      await upgrade(CONTROL_LOKI, ofLoki.replace(/=.*/, '=control'));
+      await Promise.all([run('LABEL='), untilPartlyDone(cluster, LOKI)]);
       await runConsoleBlocks(t, cluster, take('kubectl ringfence status'));
-      await waitFor(cluster, TEMPO, 'jsonpath={.status.labelHandover.state}=idle_pods');
+      await waitFor(cluster, LOKI, 'jsonpath={.status.labelHandover.state}=idle_pods');
       await waitFor(cluster, ALERTS, 'jsonpath={.status.labelHandover.state}=removable');
     },
     async uninstall(t) {
       // The check fails for the Alertmanagers, because a script starts them and hides their flags.
-      matches(t, await run('helm uninstall').catch(String), /healthy +tempo\.rings/);
+      matches(t, await run('helm uninstall').catch(String), /healthy +loki\.rings/);
       t.equal(await podsWithRules(cluster), 0, 'no pod has rules left');
     },
     'a foreign member at a reused address stays out': (t) => reuseAddress(t, cluster),
@@ -148,23 +148,23 @@ function untilPartlyDone(cluster: Cluster, ring: Ring): Promise<void> {
   });
 }
 
-/** An unlabelled member gets the address of one of Tempo's pods, and tries to join the ring. */
+/** An unlabelled member gets the address of one of Loki's pods, and tries to join the ring. */
 async function reuseAddress(t: Test, cluster: Cluster): Promise<void> {
-  const name = `${TEMPO.name}-querier`;
+  const name = `${LOKI.name}-querier`;
   const scale = (replicas: number) =>
     cluster.run('kubectl', 'scale', '-n', NAMESPACE, `statefulset/${name}`, `--replicas=${replicas}`);
   const querier = (await memberPods(cluster)).find((pod) => pod.name === `${name}-1`) as Pod;
   await scale(1);
   await cluster.run('kubectl', 'wait', '-n', NAMESPACE, `pod/${querier.name}`, '--for=delete', '--timeout=2m');
-  const heir = await startHeir(cluster, TEMPO, querier);
+  const heir = await startHeir(cluster, LOKI, querier);
   t.equal(heir.address, querier.address);
   await waitUntil('a member of the ring has refused the foreign member', async () => {
     const refusals = [...memberLogs(cluster).values()].flat().filter((line) => line.includes('unacceptable label'));
-    return refusals.some((line) => isOfRing(TEMPO, line) && line.includes(`${heir.address}:`)) ? [] : ['not yet'];
+    return refusals.some((line) => isOfRing(LOKI, line) && line.includes(`${heir.address}:`)) ? [] : ['not yet'];
   });
-  const { known } = await viewOf(cluster, heirOf(TEMPO), heir);
+  const { known } = await viewOf(cluster, heirOf(LOKI), heir);
   t.strictSame(
-    known.filter((member) => isOfRing(TEMPO, member)),
+    known.filter((member) => isOfRing(LOKI, member)),
     [],
     'it knows no member of the ring',
   );
@@ -196,24 +196,24 @@ function resultsOf(cluster: Cluster, ring: Ring): Results {
 async function expectResults(t: Test, cluster: Cluster): Promise<void> {
   const { fired } = resultsOf(cluster, ALERTS);
   await sleep(LAST_PAGE_MS);
-  const [traces, alerts, controlTraces, controlAlerts] = RINGS.map((ring) => resultsOf(cluster, ring)) as [
+  const [logs, alerts, controlLogs, controlAlerts] = RINGS.map((ring) => resultsOf(cluster, ring)) as [
     Results,
     Results,
     Results,
     Results,
   ];
-  t.ok(traces.requests > 1_000 && fired.length > 50, 'the clients were running');
-  t.strictSame(traces.failed, [], 'no write or read fails');
+  t.ok(logs.requests > 1_000 && fired.length > 50, 'the clients were running');
+  t.strictSame(logs.failed, [], 'no write or read fails');
   t.strictSame(alerts.repeated, [], 'no alert pages twice');
   t.strictSame(
     fired.filter((alert) => !alerts.paged.includes(alert)),
     [],
     'every alert pages',
   );
-  const splitErrors = controlTraces.failed.filter((line) => /empty ring|live replicas required/.test(line));
+  const splitErrors = controlLogs.failed.filter((line) => /empty ring|live replicas required/.test(line));
   t.ok(splitErrors.length > 0, 'without Ringfence, requests fail because the ring splits');
   t.ok(controlAlerts.repeated.length > 0, 'without Ringfence, alerts page twice');
-  for (const [name, { requests, failed }] of Object.entries({ fenced: traces, control: controlTraces }))
+  for (const [name, { requests, failed }] of Object.entries({ fenced: logs, control: controlLogs }))
     t.comment(`NOTE: ${name}: ${failed.length} of ${requests} writes and reads failed`);
   for (const [name, { fired, repeated }] of Object.entries({ fenced: alerts, control: controlAlerts }))
     t.comment(`NOTE: ${name}: ${repeated.length} of ${fired.length} alerts paged more than once`);

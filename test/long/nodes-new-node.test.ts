@@ -38,7 +38,7 @@ const JOINING = [DISTRIBUTOR, QUERIER];
 const REBOOTING = REBOOTS > 0 ? [DISTRIBUTOR, QUERIER, INGESTER] : [];
 /** A node hands out its addresses in order after each boot. These are enough for Ringfence's pods and the extra pods. */
 const REMEMBERED = Array.from({ length: 10 }, (_, index) => `10.77.2.${index + 2}`);
-const GUIDE = readFileSync('docs/install/kubernetes.md', 'utf8').replace(/\btraces\b/g, NAMESPACE);
+const GUIDE = readFileSync('docs/install/kubernetes.md', 'utf8').replace(/\blogging\b/g, NAMESPACE);
 
 t.test('a node whose gateway is late', { skip: requireNodes() }, async (t) => {
   const cluster = await startServingRings(t, REBOOTING);
@@ -70,7 +70,7 @@ async function restartMembers(t: Test, cluster: Cluster): Promise<void> {
   t.not(commands, '', 'the guide restarts the members');
   // Both StatefulSets of ingesters restart at once, which can cost a quorum in either ring.
   await lossyScene(t, cluster, REBOOTING, async () => {
-    await cluster.run('bash', '-ec', commands.replace(`tempo.${NAMESPACE}`, ringName(TESTED)));
+    await cluster.run('bash', '-ec', commands.replace(`loki.${NAMESPACE}`, ringName(TESTED)));
     await cluster.run('kubectl', 'rollout', 'status', '-n', NAMESPACE, 'deployment,statefulset');
   });
 }

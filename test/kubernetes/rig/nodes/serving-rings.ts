@@ -1,12 +1,12 @@
 /**
- * Rings that serve clients: dskit members with the roles of Tempo's chart, and real Alertmanagers. Each is a Helm
- * release whose chart takes the cluster label under the same key as the real chart.
+ * Rings that serve clients: dskit members with the roles of Tempo's or Loki's chart, and real Alertmanagers. Each is a
+ * Helm release whose chart takes the cluster label under the same key as the real chart.
  */
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Test } from 'tap';
-import { type ChartShape, type Component, GOSSIP_PORT, portsOf, TEMPO } from '../../../lab/chart-shapes.ts';
+import { type ChartShape, type Component, GOSSIP_PORT, LOKI, portsOf, TEMPO } from '../../../lab/chart-shapes.ts';
 import { type Cluster, type NodeNumber, PATIENCE_MS } from './cluster.ts';
 import { SERVING_IMAGE } from './member-images.ts';
 import { memberLogs, NAMESPACE, podTemplateOf, type Ring } from './rings.ts';
@@ -15,23 +15,22 @@ export const ALERTMANAGER_REPLICAS = 3;
 export const CHART_VERSION = '1.0.0';
 const PAGER_PORT = 8080;
 
-export const SERVING_TEMPO: ChartShape = {
-  ...TEMPO,
-  setsLabel: false,
-  components: [
-    { name: 'ingester', role: 'ingester', replicas: 3 },
-    { name: 'distributor', role: 'client', replicas: 2 },
-    { name: 'querier', role: 'client', replicas: 2 },
-    { name: 'query-frontend', role: 'idle', replicas: 1 },
-  ],
-};
+const COMPONENTS: readonly Component[] = [
+  { name: 'ingester', role: 'ingester', replicas: 3 },
+  { name: 'distributor', role: 'client', replicas: 2 },
+  { name: 'querier', role: 'client', replicas: 2 },
+  { name: 'query-frontend', role: 'idle', replicas: 1 },
+];
+/** Its members never repeat their join, so a lost join is not hidden. */
+export const SERVING_TEMPO: ChartShape = { ...TEMPO, setsLabel: false, components: COMPONENTS };
+export const SERVING_LOKI: ChartShape = { ...LOKI, components: COMPONENTS };
 
-/** The default values of both charts. */
+/** The default values of all charts. */
 const VALUES = {
   tempo: { structuredConfig: { memberlist: { cluster_label: '' } } },
+  loki: { structuredConfig: { memberlist: { cluster_label: '' } } },
   extraArgs: { 'cluster.label': '' },
 };
-const TEMPO_LABEL = '{{ .Values.tempo.structuredConfig.memberlist.cluster_label }}';
 const ALERTMANAGER_LABEL = '{{ index .Values.extraArgs `cluster.label` }}';
 
 const LOGS_VOLUME = { name: 'logs', hostPath: { path: '/var/log/members', type: 'DirectoryOrCreate' } };
@@ -59,7 +58,7 @@ export async function installServingRing(
   const write = (file: string, content: object) => writeFileSync(join(chart, file), JSON.stringify(content));
   write('Chart.yaml', { apiVersion: 'v2', name: ring.app, version: CHART_VERSION });
   write('values.yaml', VALUES);
-  const objects = ring.app === 'alertmanager' ? alertmanagerObjects(ring) : tempoObjects(ring, options);
+  const objects = ring.app === 'alertmanager' ? alertmanagerObjects(ring) : dskitObjects(ring, options);
   for (const object of objects) write(`templates/${object.kind}-${object.metadata.name}.yaml`, object);
   const wait = ['--wait', `--timeout=${PATIENCE_MS / 1_000}s`];
   await cluster.run('helm', 'install', ring.name, chart, '-n', NAMESPACE, ...wait);
@@ -79,7 +78,7 @@ export function applyExtraPods(
   const labels = labelsOf(ring, component.name);
   if (component.name === 'querier') delete labels['app.kubernetes.io/part-of'];
   const placement = { nodeSelector: { 'kubernetes.io/hostname': `node${node}` } };
-  const workload = tempoWorkload(ring, component, { name: extraWorkloadOf(ring, component), labels, label, placement });
+  const workload = dskitWorkload(ring, component, { name: extraWorkloadOf(ring, component), labels, label, placement });
   return cluster.apply([workload], '-n', NAMESPACE);
 }
 
@@ -88,7 +87,7 @@ export const extraWorkloadOf = (ring: Ring, { name }: Component): string => `${r
 /** Starts the ring's client, which runs until the end of the test. */
 export function startClient(cluster: Cluster, ring: Ring, node?: NodeNumber): Promise<void> {
   const name = clientOf(ring);
-  const host = (component: string) => `${hostOf(`${ring.name}-${component}`)}:${SERVING_TEMPO.httpPort}`;
+  const host = (component: string) => `${hostOf(`${ring.name}-${component}`)}:${shapeOf(ring).httpPort}`;
   const args =
     ring.app === 'alertmanager'
       ? ['alerts', hostOf(ring.name), `${ALERTMANAGER_REPLICAS}`]
@@ -120,6 +119,7 @@ export function clientLog(cluster: Cluster, ring: Ring): readonly string[] {
   return [...memberLogs(cluster).values()].flat().filter((line) => line.startsWith(`${clientOf(ring)}: `));
 }
 
+const shapeOf = ({ shape = SERVING_TEMPO }: Ring): ChartShape => shape;
 const clientOf = (ring: Ring): string => `client-of-${ring.name}`;
 const hostOf = (service: string): string => `${service}.${NAMESPACE}.svc.cluster.local`;
 
@@ -128,11 +128,12 @@ interface ChartObject {
   readonly metadata: { readonly name: string };
 }
 
-function tempoObjects(ring: Ring, { node, label = TEMPO_LABEL }: ServingOptions): readonly ChartObject[] {
-  const { components, httpPort } = SERVING_TEMPO;
+function dskitObjects(ring: Ring, options: ServingOptions): readonly ChartObject[] {
+  const { app, components, httpPort, publishNotReadyAddresses } = shapeOf(ring);
+  const { node, label = `{{ .Values.${app}.structuredConfig.memberlist.cluster_label }}` } = options;
   const clients = components.filter(({ role }) => role === 'client');
   const workloads = components.map((component, index) =>
-    tempoWorkload(ring, component, {
+    dskitWorkload(ring, component, {
       name: `${ring.name}-${component.name}`,
       labels: labelsOf(ring, component.name),
       label,
@@ -141,7 +142,7 @@ function tempoObjects(ring: Ring, { node, label = TEMPO_LABEL }: ServingOptions)
     }),
   );
   return [
-    headlessService(ring, GOSSIP_PORT),
+    headlessService(ring, GOSSIP_PORT, publishNotReadyAddresses),
     ...clients.map(({ name }) => service(`${ring.name}-${name}`, componentLabelsOf(ring, name), httpPort)),
     ...workloads,
   ];
@@ -156,7 +157,8 @@ interface Workload {
   readonly placement: object;
 }
 
-function tempoWorkload(ring: Ring, { role, replicas }: Component, workload: Workload): ChartObject {
+function dskitWorkload(ring: Ring, { role, replicas }: Component, workload: Workload): ChartObject {
+  const shape = shapeOf(ring);
   const container = {
     name: 'member',
     image: SERVING_IMAGE,
@@ -166,10 +168,11 @@ function tempoWorkload(ring: Ring, { role, replicas }: Component, workload: Work
       { name: 'ROLE', value: role },
       { name: 'DATA_DIR', value: '/data' },
       { name: 'CLUSTER_LABEL', value: workload.label },
-      { name: 'INGESTER_FLAGS', value: SERVING_TEMPO.flags.join(' ') },
+      { name: 'INGESTER_FLAGS', value: shape.flags.join(' ') },
+      { name: 'HTTP_PORT', value: `${shape.httpPort}` },
     ],
-    ports: portsOf(SERVING_TEMPO),
-    readinessProbe: { httpGet: { path: '/ready', port: SERVING_TEMPO.httpPort }, periodSeconds: 2 },
+    ports: portsOf(shape),
+    readinessProbe: { httpGet: { path: '/ready', port: shape.httpPort }, periodSeconds: 2 },
     resources: { requests: { cpu: role === 'idle' ? '20m' : '60m' } },
     volumeMounts: [LOGS_MOUNT, { name: 'data', mountPath: '/data' }],
   };
@@ -206,7 +209,7 @@ function alertmanagerObjects(ring: Ring): readonly ChartObject[] {
   const template = { metadata, spec: { ...spec, containers, volumes, terminationGracePeriodSeconds: 30 } };
   return [
     configMap,
-    headlessService(ring, 9094),
+    headlessService(ring, 9094, true),
     service(clientOf(ring), { client: clientOf(ring) }, PAGER_PORT),
     // A replica first waits 10 s for gossip to settle. The pause lets it handle some alerts before the next one stops.
     statefulSet(ring.name, { replicas: ALERTMANAGER_REPLICAS, minReadySeconds: 20, template }),
@@ -217,7 +220,7 @@ function alertmanagerObjects(ring: Ring): readonly ChartObject[] {
 function labelsOf(ring: Ring, component: string): Record<string, string> {
   const own = componentLabelsOf(ring, component);
   return ring.isFenced
-    ? { ...own, 'app.kubernetes.io/name': TEMPO.app, 'app.kubernetes.io/part-of': 'memberlist' }
+    ? { ...own, 'app.kubernetes.io/name': shapeOf(ring).app, 'app.kubernetes.io/part-of': 'memberlist' }
     : own;
 }
 
@@ -225,8 +228,8 @@ function componentLabelsOf({ name }: Ring, component: string): Record<string, st
   return { 'app.kubernetes.io/instance': name, 'app.kubernetes.io/component': component };
 }
 
-function headlessService({ name }: Ring, port: number): ChartObject {
-  const headless = { clusterIP: 'None', publishNotReadyAddresses: true };
+function headlessService({ name }: Ring, port: number, publishNotReadyAddresses: boolean): ChartObject {
+  const headless = { clusterIP: 'None', publishNotReadyAddresses };
   return service(name, { 'app.kubernetes.io/instance': name }, port, headless);
 }
 
