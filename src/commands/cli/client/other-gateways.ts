@@ -10,6 +10,7 @@ import { type Adoption, type BriefFence, briefAdoptionSchema } from '../../../co
 import { BRIEF_ADOPTION_PATH } from '../../../control/api/peer-fence.ts';
 import { readResponse } from '../../../control/api/read.ts';
 import { ApiError } from '../../../inputs/kubernetes/api-error.ts';
+import type { Pod } from '../../../inputs/kubernetes/pod.ts';
 import { openSelection } from '../../../inputs/kubernetes/pod-selection.ts';
 import { listPods } from '../../../inputs/kubernetes/pod-watch.ts';
 import type { WriteToken } from '../../../report/admin/auth.ts';
@@ -32,6 +33,8 @@ export interface GatewayAt {
   readonly name: string;
   /** The URL of the gateway's admin API. Undefined while the gateway's pod has no address. */
   readonly admin: string | undefined;
+  /** Set if the API server lists the pod as ready, and not terminating. Its fences are then running. */
+  readonly isServing?: boolean | undefined;
 }
 
 export interface GatewayFences {
@@ -90,8 +93,8 @@ export function reportedGateways(admin: string, adoption: Adoption, ring?: strin
 }
 
 /**
- * Lists the other nodes' gateways through the API server, or resolves with the reason for a failure. `admin` and `node`
- * identify the local gateway.
+ * Lists the other gateways through the API server, or resolves with the reason for a failure. `admin` and `node`
+ * identify the local gateway. During a rolling update, the list includes the second gateway of that node.
  */
 export async function listGateways(
   admin: string,
@@ -103,16 +106,24 @@ export async function listGateways(
   const signal = AbortSignal.timeout(timeoutMs);
   try {
     const pods = await listPods(selection.api, GATEWAY_PODS.selector, selection.namespaces, signal);
-    return pods.flatMap(({ node: its, name, finished, addresses: [address] }) =>
-      its === undefined || its === node || finished
-        ? []
-        : { node: its, name, admin: address && adminAt(address, admin) },
-    );
+    return otherGatewaysAmong(pods, { admin, node, pod: process.env['POD_NAME'] });
   } catch (error) {
     if (signal.aborted) return `the API server did not respond within ${timeoutMs} ms`;
     if (error instanceof ApiError) return error.message;
     throw error;
   }
+}
+
+/** `local.pod` names the pod that runs this command. Without it, any gateway on `local.node` may be that pod. */
+export function otherGatewaysAmong(
+  pods: readonly Pod[],
+  local: { readonly admin: string; readonly node: string; readonly pod: string | undefined },
+): readonly GatewayAt[] {
+  return pods.flatMap(({ node, name, finished, ready, leaving, addresses: [address] }) => {
+    const admin = address && adminAt(address, local.admin);
+    const isLocal = admin === local.admin || (node === local.node && name === (local.pod ?? name));
+    return node === undefined || finished || isLocal ? [] : { node, name, admin, isServing: ready && !leaving };
+  });
 }
 
 interface Search {
@@ -146,7 +157,11 @@ export async function askOtherGateways(
     const askListed = async () => {
       const listed = await listGateways(admin, node, LIST_MAX_MS);
       if (typeof listed === 'string') notAsked.push(oneLine(`Other nodes were not queried: ${listed}`));
-      else await askEach(listed, ask);
+      else
+        await askEach(
+          listed.filter((gateway) => gateway.node !== node),
+          ask,
+        );
     };
     Promise.all([askEach(reported, ask), askListed()]).then(resolve, reject);
   });

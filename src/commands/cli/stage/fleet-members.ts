@@ -70,9 +70,11 @@ export interface FleetRing extends ListingFence {
 }
 
 interface FleetGateways {
+  /** The node of the gateway at `admin`. */
+  readonly node: string;
   /** The gateways on other nodes that have pods of the ring, according to the leader. */
   readonly reported: readonly GatewayAt[];
-  /** The gateways on all other nodes, if the API server lists them within LIST_MS. */
+  /** All other gateways, if the API server lists them within LIST_MS. */
   readonly listed: Promise<readonly GatewayAt[]>;
 }
 
@@ -112,7 +114,7 @@ export async function fleetOf(flags: FleetFlags): Promise<FleetRing> {
 function gatewaysOf(admin: string, adoption: Adoption, ring: string): FleetGateways | undefined {
   if (adoption.node === undefined) return undefined;
   const listed = listGateways(admin, adoption.node, LIST_MS).then((found) => (typeof found === 'string' ? [] : found));
-  return { reported: reportedGateways(admin, adoption, ring), listed };
+  return { node: adoption.node, reported: reportedGateways(admin, adoption, ring), listed };
 }
 
 /** Asks one fence for the ring's current members. Rejects with a CliError on failure. */

@@ -49,8 +49,10 @@ export function askFleet(
     answers.set(admin, await askAt(admin));
   };
   const gateways: GatewayAt[] = [];
+  const serving = new Set<string>();
   const visitGateways = (found: readonly GatewayAt[] = []) => {
     gateways.push(...found.filter(({ admin }) => admin !== undefined && !asked.has(admin)));
+    for (const { admin, isServing } of found) if (isServing && admin !== undefined) serving.add(admin);
     return askEach(found, ({ admin }) => visit(admin));
   };
   const { reported, listed } = fleet.gateways ?? {};
@@ -60,7 +62,7 @@ export function askFleet(
     listed?.then(visitGateways),
     askEach(known, visit),
   ]);
-  const round = { answers, gateways };
+  const round = { answers, gateways, serving };
   const visitRest = async () => {
     if (fleet.gateways !== undefined) await Promise.race([first, sleep(gatewaysFirstMs, undefined, { ref: false })]);
     const rest = unguarded(fleet, round).filter((member) => !goal.isForeign(member));

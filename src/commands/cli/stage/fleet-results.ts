@@ -21,6 +21,8 @@ export interface FleetReplies {
   /** Keyed by admin API URL. */
   readonly answers: ReadonlyMap<string, StageReply>;
   readonly gateways: readonly GatewayAt[];
+  /** The admin API URLs of the gateways whose fences are known to run. */
+  readonly serving: ReadonlySet<string>;
 }
 
 /** The criteria for evaluating the responses. */
@@ -93,12 +95,20 @@ export function sayRound(
     rowsOf(answer).map((row): ResultLine => ({ subject: 'fence', ...sayFence(`${row.fence} (${where})`, row, goal) }));
   const first = answerOf(admin);
   const isHere = admin === flags.admin;
-  // During a rolling update, a node has two gateways. The gateway that the leader reported may already have stopped.
   const nodes = groups(round.gateways, ({ node }) => node).flatMap((ours): readonly ResultLine[] => {
     const [{ node, admin: url }] = ours;
     const answer = answerOf(url);
-    if (!('why' in answer) || ours.some((one) => !('why' in answerOf(one.admin))))
-      return ours.flatMap((one) => sayRows(answerOf(one.admin), node));
+    const replies = [...ours.map((one) => answerOf(one.admin)), ...(node === fleet.gateways?.node ? [first] : [])];
+    if (!('why' in answer) || replies.some((reply) => !('why' in reply))) {
+      // During a rolling update, a node has two gateways, which share its pods. One that is starting or stopping need
+      // not respond.
+      const hasPods = replies.some((reply) => rowsOf(reply).length > 0);
+      return ours.flatMap(({ name, admin = '' }): readonly ResultLine[] => {
+        const reply = answerOf(admin);
+        if (!('why' in reply) || !hasPods || !round.serving.has(admin)) return sayRows(reply, node);
+        return [{ subject: 'gateway', isOk: false, text: `the second gateway on ${node}, ${name}: ${reply.why}` }];
+      });
+    }
     // A gateway that the leader did not report might not have any pods of this ring, so the command does not require a
     // response from it. If the gateway does have such a pod, the output line for that member shows the failure.
     const isOk = !goal.needsGateways || !fleet.gateways?.reported.some((one) => one.node === node);

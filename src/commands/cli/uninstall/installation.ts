@@ -6,7 +6,7 @@ import { fieldsOf } from '../../../inputs/kubernetes/fields.ts';
 import { intendedNodeOf, readPod } from '../../../inputs/kubernetes/pod.ts';
 import { listAll } from '../../../inputs/kubernetes/watch.ts';
 import { DEFAULT_ADMIN } from '../../../report/admin/http.ts';
-import { adminAt } from '../client/admin.ts';
+import { adminAt, askEach, whyUnanswered } from '../client/admin.ts';
 
 export const HOOK_POLL_MS = 500;
 /** How long a first request is retried. A network plugin can take some seconds to apply policies to a new pod. */
@@ -50,9 +50,22 @@ function readChartPod(object: unknown): (ChartPod & { readonly uid: string }) | 
   return { uid: pod.uid, node, admin, isReady: pod.ready === true && !pod.leaving };
 }
 
-export function unresponsiveError({ node }: ChartPod, why: string): Error {
-  const hint = 'If a NetworkPolicy is the cause, set networkPolicy.defaultDeny=true.';
-  return new Error(`The gateway on ${node} is ready, but the request failed: ${why}. ${hint}`);
+/** Calls `ask` for every gateway that has an address. Rejects if that fails for a gateway that is ready. */
+export async function askEveryGateway(
+  installation: HookedInstallation,
+  ask: (admin: string, node: string) => Promise<void>,
+): Promise<void> {
+  const failures: string[] = [];
+  await askEach(await listChartPods(installation, 'ringfence'), async ({ admin, node, isReady }) => {
+    if (admin === undefined) return;
+    try {
+      await ask(admin, node);
+    } catch (error) {
+      if (isReady) failures.push(`The gateway on ${node} is ready, but the request failed: ${whyUnanswered(error)}.`);
+    }
+  });
+  if (failures.length > 0)
+    throw new Error(`${failures[0]} If a NetworkPolicy is the cause, set networkPolicy.defaultDeny=true.`);
 }
 
 /** Repeats `attempt` while it rejects, for up to `maxMs`. */

@@ -10,19 +10,18 @@ import { isComplete } from '../../../control/api/read.ts';
 import { isBelow, type Stage } from '../../../core/policy/stage.ts';
 import type { Overview, RingOverview } from '../../../report/admin/overview/model.ts';
 import { decisionText, isHandedOver } from '../../../report/handover/decision-text.ts';
-import { askEach, whyUnanswered } from '../client/admin.ts';
 import { askBriefAdoption, invalidAdoption } from '../client/adoption.ts';
 import { askOverview } from '../client/overview.ts';
 import { changeFleet } from '../stage/fleet-change.ts';
 import { type FleetRing, requestKeyOf } from '../stage/fleet-members.ts';
 import { type Criteria, resultLines, stagesMeeting } from '../stage/fleet-results.ts';
 import {
+  askEveryGateway,
   type HookedInstallation,
   listChartPods,
   NOT_READY_MAX_MS,
   POLICY_DELAY_MS,
   retryFor,
-  unresponsiveError,
 } from './installation.ts';
 
 /** How long the gateways get for each stage, and for one attempt. A fence refuses during another stage change. */
@@ -53,19 +52,11 @@ export async function lowerRings(installation: HookedInstallation): Promise<void
 
 async function readGateways(installation: HookedInstallation): Promise<readonly RunningGateway[]> {
   const gateways: RunningGateway[] = [];
-  const failures: Error[] = [];
-  await askEach(await listChartPods(installation, 'ringfence'), async (pod) => {
-    const { node, admin } = pod;
-    if (admin === undefined) return;
-    try {
-      const { fences } = await askBriefAdoption({ admin });
-      if (!isComplete(fences)) throw invalidAdoption();
-      gateways.push({ node, admin, fences });
-    } catch (error) {
-      if (pod.isReady) failures.push(unresponsiveError(pod, whyUnanswered(error)));
-    }
+  await askEveryGateway(installation, async (admin, node) => {
+    const { fences } = await askBriefAdoption({ admin });
+    if (!isComplete(fences)) throw invalidAdoption();
+    gateways.push({ node, admin, fences });
   });
-  if (failures.length > 0) throw failures[0];
   return gateways.sort((a, b) => a.node.localeCompare(b.node));
 }
 
@@ -127,7 +118,7 @@ async function lowerRing(
     more: 0,
     lastOrder: undefined,
     // A gateway without a fence of the ring may have started one since it was read.
-    gateways: { reported: others.map(target), listed: Promise.resolve(gateways.map(target)) },
+    gateways: { node: first.node, reported: others.map(target), listed: Promise.resolve(gateways.map(target)) },
     hasOnlyGateways: true,
   };
   const goal: Criteria = {

@@ -5,15 +5,15 @@ import { readResponse } from '../../../control/api/read.ts';
 import { retireSchema } from '../../../control/api/retire.ts';
 import { fieldsOf } from '../../../inputs/kubernetes/fields.ts';
 import { listRingObjects, RING_KIND, ringsPath } from '../../../inputs/kubernetes/gossip-ring.ts';
-import { AdminRefusal, askEach, callAdmin, whyUnanswered } from '../client/admin.ts';
+import { AdminRefusal, callAdmin } from '../client/admin.ts';
 import {
+  askEveryGateway,
   type ChartPod,
   HOOK_POLL_MS,
   type HookedInstallation,
   listChartPods,
   NOT_READY_MAX_MS,
   retryFor,
-  unresponsiveError,
 } from './installation.ts';
 
 /** How long the gateways' retirement waits for the nodes that have no running gateway. */
@@ -66,18 +66,11 @@ async function awaitRemovers(
 async function retireGateways(installation: HookedInstallation, maxMs: number): Promise<boolean> {
   /** Whether each retired gateway is scraped, by the URL of its admin API. */
   const retired = new Map<string, boolean>();
-  await retryFor(maxMs, async () => {
-    const failures: Error[] = [];
-    await askEach(await listChartPods(installation, 'ringfence'), async (pod) => {
-      if (pod.admin === undefined || retired.has(pod.admin)) return;
-      try {
-        retired.set(pod.admin, await retireGateway(pod.admin, installation.token));
-      } catch (error) {
-        if (pod.isReady) failures.push(unresponsiveError(pod, whyUnanswered(error)));
-      }
-    });
-    if (failures.length > 0) throw failures[0];
-  });
+  await retryFor(maxMs, () =>
+    askEveryGateway(installation, async (admin) => {
+      if (!retired.has(admin)) retired.set(admin, await retireGateway(admin, installation.token));
+    }),
+  );
   return [...retired.values()].includes(true);
 }
 
