@@ -836,7 +836,7 @@ export function removable(situation: Situation): Removable {
   }
   return {
     yes: true,
-    why: 'every app uses the cluster label without help from a fence. If you remove this fence, you lose only its malformed-message filter and its metrics',
+    why: 'gossip would continue without this fence, because every app uses the cluster label itself. Whether the label alone keeps other rings out is reported in labelHandover',
   };
 }
 
