@@ -279,6 +279,6 @@ export interface Remedy {
 export function remedyIn(message: string): Remedy | undefined {
   if (message.includes('tls.unterminated: pass'))
     return { spec: { tls: { unterminated: 'pass' } }, restarts: /restart/i.test(message) };
-  const command = /"(?:kubectl exec -n \S+ ds\/\S+ -- )?ringfence ((?:stage|rejoin) [^"]+)"/.exec(message)?.[1];
+  const command = /"(?:kubectl exec -n \S+ \S+ -- )?ringfence ((?:stage|rejoin) [^"]+)"/.exec(message)?.[1];
   return command === undefined ? undefined : { command: command.split(' ') };
 }

@@ -192,7 +192,7 @@ class RoundPlayer {
   async #followRemedy(ring: SimulatedRing, followed: Set<string>): Promise<void> {
     const message = readyOf(ring.status())?.message ?? '';
     const words = remedyIn(message)?.command ?? [];
-    const namedNode = /in the gateway's pod on nodes? node(\d)/.exec(message)?.[1];
+    const namedNode = /the gateway's pod on (?:node|each of the nodes) node(\d)/.exec(message)?.[1];
     const remedy = [...words, namedNode].join();
     if (words[0] !== 'stage' || followed.has(remedy)) return;
     followed.add(remedy);

@@ -50,8 +50,7 @@ export async function statusInGateway(flags: PluginFlags, args: readonly string[
   gateways.noteSkipped(gateway);
   const reading = readLease(cluster, gateway.pod);
   const command = ['status', '--fleet', ...argsOf(choice), ...args];
-  const variable = `${PROGRAM_VARIABLE}=${pluginProgram(cluster, flags)}`;
-  const code = await execRingfence(cluster, gateway.pod, command, 'plain', [variable]);
+  const code = await execRingfence(cluster, gateway.pod, command, 'plain', [programVariable(cluster, flags)]);
   if (code === 'lost') throw lost(gateway, RUN_AGAIN);
   const hasPrintedStatus = Object.values<number>(STATUS_EXIT).includes(code);
   if (!hasPrintedStatus) return code;
@@ -68,7 +67,8 @@ export async function watchInGateway(flags: PluginFlags, args: readonly string[]
   const gateway = await gateways.findWith(ring === undefined ? flags : { ...flags, ring }, first);
   gateways.noteSkipped(gateway);
   const mode = process.stdin.isTTY && styleOf(process.stdout).canRedraw ? 'terminal' : 'tethered';
-  const code = await execRingfence(cluster, gateway.pod, ['watch', ...argsOf(flags), ...args], mode);
+  const command = ['watch', ...argsOf(flags), ...args];
+  const code = await execRingfence(cluster, gateway.pod, command, mode, [programVariable(cluster, flags)]);
   if (code !== 'lost') return code;
   if (mode === 'terminal') process.stdout.write(RESTORE_TERMINAL);
   throw lost(gateway, RUN_AGAIN);
@@ -142,13 +142,14 @@ async function connect(flags: PluginFlags, args: readonly string[]): Promise<Con
   return { cluster, pods, gateways, first: await gateways.findAny() };
 }
 
-/** Returns the start of a command that reaches the same cluster and installation. */
-function pluginProgram(cluster: Cluster, { namespace, release }: PluginFlags): string {
-  return [
+/** Returns the environment variable that makes printed commands reach the same cluster and installation. */
+function programVariable(cluster: Cluster, { namespace, release }: PluginFlags): string {
+  const words = [
     commandFor('kubectl', cluster).replace('kubectl', 'kubectl ringfence'),
     ...(namespace === undefined ? [] : ['-n', shellWord(namespace)]),
     ...(release === undefined ? [] : ['--release', shellWord(release)]),
-  ].join(' ');
+  ];
+  return `${PROGRAM_VARIABLE}=${words.join(' ')}`;
 }
 
 function hasFlag(args: readonly string[], flag: string): boolean {

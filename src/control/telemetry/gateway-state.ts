@@ -14,6 +14,8 @@ import type { PeerText } from './peer-text.ts';
 export interface GatewayState {
   /** The name of the gateway's node. */
   readonly node: string;
+  /** The namespace of the gateways' pods, if the chart has installed them. */
+  readonly namespace?: string | undefined;
   /** The pods on this node that the gateway's selector matches. */
   pods(): readonly LocalPodState[];
   /** The addresses of the pod that the named fence guards. */

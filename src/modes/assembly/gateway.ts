@@ -240,6 +240,7 @@ export class GatewayAssembly {
     const readiness = createReadyChecks(rings.fences, log, READY_INTERVAL_MS, READY_INTERVAL_MS, isPodInitializing);
     const view = createGatewayView({
       node: nodeName,
+      namespace: installation?.namespace,
       gateway,
       podIndex,
       unselectedAt: createUnselectedPodLookup(api, settings, clock),

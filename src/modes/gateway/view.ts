@@ -10,6 +10,7 @@ import { qualifiedName } from './survey.ts';
 
 interface ViewOptions {
   readonly node: string;
+  readonly namespace?: string | undefined;
   readonly gateway: Pick<Gateway, 'pods' | 'unfencedPorts' | 'isRetired'>;
   readonly podIndex: Pick<PodIndex, 'hasSynced' | 'doubts' | 'peerText' | 'podAt' | 'podsOf'>;
   readonly cluster: GatewayState['cluster'];
@@ -22,6 +23,7 @@ interface ViewOptions {
 
 export function createGatewayView({
   node,
+  namespace,
   gateway,
   podIndex,
   cluster,
@@ -31,6 +33,7 @@ export function createGatewayView({
 }: ViewOptions): GatewayState {
   return {
     node: escapeText(node),
+    namespace,
     pods: () => gateway.pods().map(podState),
     addressesOf: (fence) =>
       gateway.pods().find(({ plan }) => plan.fences.some(({ name }) => name === fence))?.pod.addresses ?? [],

@@ -65,14 +65,20 @@ function appOf(fence: string): string {
 function explain(cause: Cause, reading: RingReading, nodes: readonly string[] = []): string {
   const ring = `--ring ${shellWord(reading.id)}`;
   const move = (stage: Stage) => `run "ringfence stage ${stage} --fleet --force ${ring}"`;
-  const onNodes = nodes.length > 0 && `in the gateway's pod on node${nodes.length === 1 ? '' : 's'} ${nameList(nodes)}`;
+  const raise = (stage: Stage, where: string) => {
+    const command = `ringfence stage ${stage} --force ${ring}`;
+    if (nodes.length === 0) return `"${command}" ${where}`;
+    const exec = `kubectl exec -n ${shellWord(reading.gatewayNamespace ?? 'NAMESPACE')} POD --`;
+    const each = nodes.length === 1 ? 'node' : 'each of the nodes';
+    return `"${exec} ${command}", where POD is the gateway's pod on ${each} ${nameList(nodes)}`;
+  };
   switch (cause.code) {
     case 'unfenced':
       return `An app without a working fence cannot send or accept the ring's cluster label. Give every member a fence, or ${move(cause.endsAt)}.`;
     case 'stages_apart': {
       // The member whose fence has the lower stage is the one that counts as cut off.
-      const where = onNodes || `on the cut-off member's fence, which is at ${cause.lower}`;
-      return `One fence is at ${cause.lower} and others are at ${cause.higher}, so they drop each other's gossip. Run "ringfence stage ${cause.higher} --force ${ring}" ${where}.`;
+      const where = `on the cut-off member's fence, which is at ${cause.lower}`;
+      return `One fence is at ${cause.lower} and others are at ${cause.higher}, so they drop each other's gossip. Run ${raise(cause.higher, where)}.`;
     }
     case 'fence_away':
       return `${cause.address ? `The fence at ${cause.address}` : 'A fence'} is down, and the kernel fallback (nftables rules) is dropping the member's gossip. Restart the gateway or sidecar that runs the fence.`;
@@ -84,8 +90,7 @@ function explain(cause: Cause, reading: RingReading, nodes: readonly string[] = 
         // A fence at `observe` keeps its app in the other ring, whatever the other fences do.
         if (isBelow('accept', reading.lowest.stage)) return `${why} To fix this, ${fix}.`;
         // `--fleet` would refuse, because the foreign members have no fences of this ring.
-        const raise = `run "ringfence stage accept --force ${ring}" ${onNodes || 'on that fence'}`;
-        return `${why} If the member's fence is at observe, remove any stage annotation from its pod, and ${raise}. Otherwise, ${fix}.`;
+        return `${why} If the member's fence is at observe, remove any stage annotation from its pod, and run ${raise('accept', 'on that fence')}. Otherwise, ${fix}.`;
       }
       return `A fence blocked a join attempt, and the join has not been retried yet. If this persists for a minute, restart the app${cause.hasFence ? `, or run "ringfence rejoin ${ring}"` : ''}.`;
     case 'refused': {

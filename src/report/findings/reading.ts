@@ -16,6 +16,8 @@ export interface RingReading extends RingReport {
   /** Set if a gateway suspects that the pods form several rings. The text gives the reason. */
   readonly doubt: string | undefined;
   readonly peerText: PeerText;
+  /** The namespace of the gateways' pods, if the chart has installed them. */
+  readonly gatewayNamespace: string | undefined;
   /** When the leader last contacted this gateway. Undefined if no leader is expected. */
   readonly leaderContactMs: number | undefined;
   /** Returns the escaped ring name of the pod at `address`, if a gateway knows that the pod belongs to another ring. */
@@ -49,6 +51,7 @@ export function readingOf(report: RingReport, gateway: GatewayState | undefined)
     cluster: shortName(report.id),
     doubt: gateway?.doubts().get(report.id),
     peerText: gateway?.peerText ?? peerTextOf(report.lowest.config.sources),
+    gatewayNamespace: gateway?.namespace,
     leaderContactMs: gateway?.leaderContactMs(),
     otherRingAt,
     neighbourAt(address) {

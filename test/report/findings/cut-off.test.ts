@@ -18,12 +18,15 @@ const PODS: readonly RingPod[] = [
 async function textOf(isApp: boolean, pods: readonly RingPod[]): Promise<string | undefined> {
   const cutOff = { ...UNFENCED, isApp, cause: { code: 'stages_apart', lower: 'observe', higher: 'enforce' } } as const;
   const fence = changed(fedFence(), { config: { name: 'prod/prod-0' }, adoption: { cutOffs: () => [cutOff] } });
-  const { rings } = await overviewAt({ ...processOf(fence), gateway: gatewayState({ podsOf: () => pods }) });
+  const { rings } = await overviewAt({
+    ...processOf(fence),
+    gateway: gatewayState({ namespace: 'system', podsOf: () => pods }),
+  });
   return rings[0]?.findings?.find(({ code }) => code === 'cut_off')?.text;
 }
 
 t.test('if stages are too far apart, the fix names the node of the fence with the lower stage', async (t) => {
-  matches(t, await textOf(true, PODS), /"ringfence stage enforce --force [^"]+" .* on node here\./);
+  matches(t, await textOf(true, PODS), /"kubectl exec -n system POD -- ringfence stage enforce --force .* node here\./);
   matches(t, await textOf(false, PODS), / on node there\./);
   matches(t, await textOf(false, []), /the cut-off member's fence/, 'the node is unknown');
 });

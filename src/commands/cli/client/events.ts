@@ -3,10 +3,11 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Clock, SYSTEM_CLOCK } from '../../../base/process/clock.ts';
 import { oneLine } from '../../../base/process/exit.ts';
-import { overviewSchema, serverTimeSchema } from '../../../control/api/overview.ts';
+import { serverTimeSchema } from '../../../control/api/overview.ts';
 import { readResponse } from '../../../control/api/read.ts';
 import { validTokens, type WriteToken } from '../../../report/admin/auth.ts';
 import type { Overview } from '../../../report/admin/overview/model.ts';
+import { readOverview } from './overview.ts';
 import { ANSWER_MAX_BYTES, fail, reasonOf, targetOf } from './transport.ts';
 
 export type Update =
@@ -113,7 +114,7 @@ function updateOf(event: string): Update | undefined {
   if (kind !== 'time' && kind !== 'overview') return undefined;
   const data: unknown = JSON.parse(field('data:'));
   if (kind === 'time') return { kind, nowMs: Date.parse(readResponse(serverTimeSchema, data)?.now ?? '') };
-  const overview = readResponse(overviewSchema, data);
+  const overview = readOverview(data);
   if (overview === undefined) throw new Error(`the event does not contain ring status: ${NO_FENCE}`);
   return { kind, overview };
 }

@@ -19,7 +19,11 @@ export interface Choice {
 
 /** Resolves with undefined if the request fails, for example because the fence runs an older Ringfence release. */
 export async function askOverview(admin: string, token: WriteToken | undefined): Promise<Overview | undefined> {
-  const answer = await callAdmin({ admin, token, path: '/api/v1/overview' }).catch(() => undefined);
+  return readOverview(await callAdmin({ admin, token, path: '/api/v1/overview' }).catch(() => undefined));
+}
+
+/** If the kubectl plugin has started this process, the overview's commands are changed to use the plugin. */
+export function readOverview(answer: unknown): Overview | undefined {
   const program = process.env[PROGRAM_VARIABLE];
   return readResponse(overviewSchema, program && answer ? allWithProgram(answer, program) : answer);
 }
