@@ -28,14 +28,14 @@ export class Cluster {
     return this.#rings.get(name) as SimulatedRing;
   }
 
-  async start(): Promise<void> {
+  async start(names: readonly RingName[] = RINGS): Promise<void> {
     const { world } = this;
     for (const name of RINGS) world.api.create('namespaces', { metadata: { name } });
     world.values = this.#values();
     for (const gateway of world.gateways) gateway.createPod();
     await Promise.all(world.gateways.map((gateway) => gateway.startContainer()));
     await world.sleep(5_000);
-    await this.renew(RINGS);
+    await this.renew(names);
   }
 
   /** Replaces the rings with new Helm releases. All stop before any starts, so that no old member joins a new ring. */

@@ -12,7 +12,7 @@ import {
   STAGE_KINDS,
 } from './scene.ts';
 
-const MEMBER_KINDS: readonly SceneKind[] = [
+export const MEMBER_KINDS: readonly SceneKind[] = [
   'scale',
   'roll',
   'restart',
@@ -23,8 +23,8 @@ const MEMBER_KINDS: readonly SceneKind[] = [
   'force-delete',
   'relabel',
 ];
-const LAG_KINDS: readonly SceneKind[] = ['lag-watch', 'lag-slices'];
-const CLUSTER_KINDS: readonly SceneKind[] = [
+export const LAG_KINDS: readonly SceneKind[] = ['lag-watch', 'lag-slices'];
+export const CLUSTER_KINDS: readonly SceneKind[] = [
   'lose-gateway',
   'lose-image',
   'lose-api',
@@ -98,7 +98,7 @@ function drawNetworkRound(dice: Dice): readonly Sequence[] {
   return sequences;
 }
 
-function drawOperation({ pick }: Dice, kinds: readonly SceneKind[], ring: RingName): SceneOperation {
+export function drawOperation({ pick }: Dice, kinds: readonly SceneKind[], ring: RingName): SceneOperation {
   const shapeOf = (kind: SceneKind): Shape => SHAPES[kind];
   const possible = kinds.filter((kind) => shapeOf(kind).rings?.includes(ring) ?? true);
   const kind = pick(possible.flatMap((one) => Array<SceneKind>(shapeOf(one).weight).fill(one)));
