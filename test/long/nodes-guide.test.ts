@@ -98,7 +98,7 @@ t.test('Loki from start to finish', { skip: requireNodes() }, async (t) => {
     },
     async 'the last step stops while a ring needs its fences'(t) {
       const uninstall = /^kubectl wait gossiprings -A [\s\S]*?(?=^ringfence check)/m.exec(GUIDE)?.[0] ?? '';
-      await t.rejects(cluster.run('bash', '-c', uninstall.replace('--timeout=1m', '--timeout=2s')));
+      await t.rejects(cluster.run('bash', '-c', uninstall));
       t.ok((await podsWithRules(cluster)) > 0, 'the rules are still there');
     },
     async 'hand over'(t) {

@@ -87,7 +87,7 @@ t.test('a label rollout at observe is reported as a split, and the way forward e
     code: 'labels_differ',
     text: /^No label: .*agents-0 and .*agents-1\. Label "new": .*agents-2\. .* To finish the rollout, .* To roll back/,
   });
-  lacks(t, seen.split.later, /firewall|MTU|another ring|rejoin|accept is safe/);
+  lacks(t, seen.split.later, /firewall|MTU|another ring|rejoin|accept is|set cluster to/);
   t.strictSame([seen.gaps, seen.verdict], [[], 'Isolated']);
 });
 

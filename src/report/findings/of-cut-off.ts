@@ -6,6 +6,7 @@ import type { Cause } from '../../control/identity/cut-off-cause.ts';
 import { REASON_SENTENCES, type RejectReason } from '../../core/policy/reason.ts';
 import { isBelow, type Stage } from '../../core/policy/stage.ts';
 import { escapeText, shellWord } from '../../core/protocol/codec/text.ts';
+import { podProgram } from './commands.ts';
 import { type RingReading, whoAt } from './reading.ts';
 import { nameList } from './words.ts';
 
@@ -66,11 +67,11 @@ function explain(cause: Cause, reading: RingReading, nodes: readonly string[] = 
   const ring = `--ring ${shellWord(reading.id)}`;
   const move = (stage: Stage) => `run "ringfence stage ${stage} --fleet --force ${ring}"`;
   const raise = (stage: Stage, where: string) => {
-    const command = `ringfence stage ${stage} --force ${ring}`;
-    if (nodes.length === 0) return `"${command}" ${where}`;
-    const exec = `kubectl exec -n ${shellWord(reading.gatewayNamespace ?? 'NAMESPACE')} POD --`;
+    const args = `stage ${stage} --force ${ring}`;
+    if (nodes.length === 0) return `"ringfence ${args}" ${where}`;
+    const program = podProgram(reading.gatewayNamespace ?? 'NAMESPACE');
     const each = nodes.length === 1 ? 'node' : 'each of the nodes';
-    return `"${exec} ${command}", where POD is the gateway's pod on ${each} ${nameList(nodes)}`;
+    return `"${program} ${args}", where POD is the gateway's pod on ${each} ${nameList(nodes)}`;
   };
   switch (cause.code) {
     case 'unfenced':

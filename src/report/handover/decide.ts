@@ -130,7 +130,9 @@ function afterRollout(facts: HandoverFacts, { idle }: Progress, label: string): 
     !isUnique && 'Ringfence cannot see other clusters, so check that no ring there has the same label.',
   );
   const offersUnique = !isUnique && facts.adoptsLabel !== 'never' && unmetPrerequisites(facts).length === 0;
-  const change = offersUnique ? recommendedChange(facts, 'If one does, change the label first.') : undefined;
+  const change = offersUnique
+    ? recommendedChange(facts, 'If a ring in another cluster has the same label, change it first.')
+    : undefined;
   if (idle.length === 0) {
     return { state: 'removable', summary: `The ring no longer needs its fences. ${finished}`, reasons: [], change };
   }

@@ -16,6 +16,10 @@ t.test('a command for the whole ring gets the program of its reader', async (t) 
   }
 });
 
+t.test("a kubectl command is not said to run in a gateway's pod", async (t) => {
+  t.equal(withProgram("Run this in any gateway's pod:", PLUGIN), 'Run this:');
+});
+
 t.test('other commands stay as they are', async (t) => {
   for (const text of [
     '"ringfence stage accept --force --ring a" on node b',

@@ -155,6 +155,8 @@ function nextLines(shown: ShownRing, isTroubled: boolean, isOnly: boolean): Bloc
   const { ring, fences, detailFlags } = shown;
   const { next, advice } = ring.ladder;
   if (ring.merge !== null) return remedyLines(shown, ring.merge);
+  // The finding says how to end the split. Until then, no stage is safe.
+  if (ring.verdict.code === 'labels_differ') return [];
   if (next === null) return ring.ladder.stage === 'enforce' ? [] : [line('next', sentenceOf(advice))];
   const [waitsFor] = fences.flatMap(({ adoption }) => adoption.waitsFor ?? []).map(oneLine);
   const isDue = advice.kind === 'safe' && !next.auto;
@@ -189,9 +191,10 @@ function stepText({ to, wait }: NextStep, readiness: string, isTroubled: boolean
 }
 
 function obstacleLines({ against }: NextStep, flags: string): Block[] {
-  const lines = against.rows.map((obstacle) =>
-    line('', [obstacle.cuts ? toned('bad', 'would cut off ') : toned('warn', 'unknown: '), obstacleText(obstacle)]),
-  );
+  const lines = against.rows.map((obstacle) => {
+    const cuts = (obstacle.name ?? obstacle.address) === null ? 'would cut off a member: ' : 'would cut off ';
+    return line('', [obstacle.cuts ? toned('bad', cuts) : toned('warn', 'unknown: '), obstacleText(obstacle)]);
+  });
   return bounded(lines, against.total, flags);
 }
 

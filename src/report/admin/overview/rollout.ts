@@ -15,6 +15,7 @@ import { escapeBytes, escapeText, shellWord } from '../../../core/protocol/codec
 import { ringKeyOf } from '../../../inputs/config/resolve.ts';
 import { isLoopback } from '../../../proxy/addresses.ts';
 import type { Endpoint } from '../../../proxy/contract.ts';
+import { IN_ANY_GATEWAY, podProgram } from '../../findings/commands.ts';
 import type { RingReading } from '../../findings/reading.ts';
 import { andList, asSentence, nameList, sentences, shortName } from '../../findings/words.ts';
 import { DEFAULT_ADMIN, time } from '../http.ts';
@@ -121,13 +122,8 @@ function nextOf(ring: RingReading, step: StepOverCluster, target: CommandTarget)
     ) &&
     stagesOf(ring).every(({ stage, fences }) => fences === 0 || STAGE_INDEX[stage] <= STAGE_INDEX[to]);
   const fleetFlags = ['--fleet', ...(target.isGateway || target.fences > 1 ? ['--ring', ring.id] : [])];
-  const words = [
-    'ringfence',
-    'stage',
-    to,
-    ...(isFleet ? fleetFlags : flags),
-    ...(url === DEFAULT_ADMIN ? [] : ['--admin', url]),
-  ];
+  const words = ['stage', to, ...(isFleet ? fleetFlags : flags), ...(url === DEFAULT_ADMIN ? [] : ['--admin', url])];
+  const { program, where } = placeOf(ring, target.isGateway, isFleet);
   return {
     to,
     against: {
@@ -140,8 +136,8 @@ function nextOf(ring: RingReading, step: StepOverCluster, target: CommandTarget)
     notes: [marksNote ?? [], notes].flat().slice(0, ROWS_MAX),
     auto,
     ...(step.waitMs !== undefined && { wait: waitText(step.waitMs) }),
-    lead: sentences(caution, leadOf(step, target.isGateway, isFleet, admin)),
-    command: words.map(shellWord).join(' '),
+    lead: sentences(caution, leadOf(step, where, isFleet && !target.isGateway, admin)),
+    command: [program, ...words.map(shellWord)].join(' '),
     ...(step.withoutTarget !== undefined && { viaGossipRing: viaGossipRing(step.withoutTarget, caution) }),
     request: { stage: to, ...whom },
   };
@@ -172,16 +168,23 @@ function localEndpoint({ address, port }: Endpoint): Endpoint {
   return { address: address === '0.0.0.0' || address === '::' ? '127.0.0.1' : address, port };
 }
 
-function leadOf({ auto, readiness }: RingStep, isGateway: boolean, isFleet: boolean, { address }: Endpoint): string {
-  const once = isGateway ? "in any gateway's pod" : 'on any one member';
-  const where = isFleet ? once : isGateway ? "in the gateway's pod on every node of the ring" : 'on every member';
-  // In a gateway's pod, the write token is already in the environment, so the user need not supply it for `--fleet`.
-  const needsToken = !isLoopback(address) || (isFleet && !isGateway);
+/** Returns how a stage command starts, and the phrase that says where to run it. */
+function placeOf({ gatewayNamespace }: RingReading, isGateway: boolean, isFleet: boolean) {
+  if (!isGateway) return { program: 'ringfence', where: isFleet ? ' on any one member' : ' on every member' };
+  if (isFleet) return { program: 'ringfence', where: IN_ANY_GATEWAY };
+  return gatewayNamespace === undefined
+    ? { program: 'ringfence', where: " in the gateway's pod on every node of the ring" }
+    : { program: podProgram(gatewayNamespace), where: " for every node of the ring, with its gateway's pod as POD" };
+}
+
+/** In a gateway's pod, the write token is already in the environment, so only other fleets need it from the user. */
+function leadOf({ auto, readiness }: RingStep, where: string, isOtherFleet: boolean, { address }: Endpoint): string {
+  const needsToken = !isLoopback(address) || isOtherFleet;
   const needs = [
     ...(address === '127.0.0.1' || address === '::1' ? [] : ["that fence's admin address"]),
     ...(needsToken ? ['the write token in RINGFENCE_TOKEN'] : []),
   ];
-  const how = `this ${where}${needs.length > 0 ? `, with ${andList(needs)}` : ''}:`;
+  const how = `this${where}${needs.length > 0 ? `, with ${andList(needs)}` : ''}:`;
   if (auto) return `The ring advances automatically once the next stage is safe. To advance manually, run ${how}`;
   return readiness === 'safe' ? `Run ${how}` : `Once nothing blocks the next stage, run ${how}`;
 }
