@@ -64,6 +64,20 @@ t.test('a label that another ring shares proves nothing', async (t) => {
   t.equal(allows(fence), false);
 });
 
+t.test('the label proves nothing in a ring whose members must be on the allowlist', async (t) => {
+  // In listen mode, as for a member on another port, the fence itself reads the label of a response.
+  const app = { address: '127.0.0.1:7947', transport: 'native', sends: 'own', takes: 'own' };
+  const allowsPeer = async (needsListing: boolean) => {
+    const pod = new MockPod(t);
+    const config = pod.config({ transparent: undefined, listen: '0.0.0.0:7946', app });
+    const fence = await pod.startFence({ ...config, needsListing });
+    pod.network.addMember('copy-1', PEER, ['blue']);
+    await lookUp(pod, fence);
+    return allows(fence);
+  };
+  t.strictSame([await allowsPeer(false), await allowsPeer(true)], [true, false]);
+});
+
 t.test('the fence of a deleted pod does not get its address allowed', async (t) => {
   const believes = async (source: 'admin API' | 'roster', isDeleted: boolean) => {
     const pod = new MockPod(t);

@@ -132,3 +132,13 @@ t.test('the oldest allowance is dropped at the limit, and a stopped table sends 
   await clock.pass(5_000);
   t.strictSame(cluster.server.requests, []);
 });
+
+t.test('no grace period begins for an address that its pod had already left', async (t) => {
+  const { clock, cluster, table } = setUp();
+  cluster.put('a', [ADDRESS]);
+  await clock.pass(1_000);
+  cluster.put('a', ['10.0.0.4']);
+  table.setGrace([ADDRESS]);
+  table.review();
+  t.strictSame(table.addresses(), []);
+});
