@@ -96,7 +96,7 @@ function introduce(): void {
   console.log(`Node.js ${process.versions.node}, ${tier} tier: ${files.length} files`);
   if (texts.length > 0) return;
   console.log(`This takes about ${TIERS[tier].minutes} minutes on two cores.`);
-  if (tier === 'quick') return;
+  if (tier === 'quick' || tier === 'simulation') return;
   console.log('The first run takes longer, because Go builds the programs that the tests use.');
   for (const tool of missingTools(LAB_TOOLS)) console.log(`MISSING ${tool}: skipping the tests of ${TOOLS[tool].for}`);
 }
@@ -112,7 +112,7 @@ function mentionOtherTiers(): void {
 }
 
 function tierEnvironment(): NodeJS.ProcessEnv {
-  if (tier === 'quick') return onlyNodeOnPath();
+  if (tier === 'quick' || tier === 'simulation') return onlyNodeOnPath();
   if (tier === 'system') return withCodeCache();
   return {};
 }

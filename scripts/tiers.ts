@@ -9,6 +9,7 @@ export interface Tier {
 
 export const TIERS = {
   quick: { command: 'npm test', minutes: 2 },
+  simulation: { command: 'npm run test:simulation', minutes: 5 },
   system: { command: 'npm run test:system', minutes: 15 },
   kubernetes: { command: 'npm run test:kubernetes', minutes: 15 },
   long: { command: 'npm run ci:long', minutes: 120 },
@@ -43,6 +44,13 @@ const QUICK: Group = {
  * Emulators, image builds and generated frames each fill a core for minutes, so they run only beside each other.
  */
 export const GROUPS: readonly Group[] = [
+  {
+    tier: 'simulation',
+    title: 'scenes in a simulated cluster',
+    paths: /^test\/simulation\/scenes\//,
+    jobs: availableParallelism(),
+    timeoutMinutes: 20,
+  },
   {
     tier: 'system',
     title: 'tests that are slow or need other programs',
@@ -122,7 +130,9 @@ const STARTS_FIRST = [
   'test/netns/hold.',
   'test/netns/mesh.',
   'test/proxy/transparent/tcp/same-tests.',
-  'test/simulation/',
+  'test/simulation/scenes.',
+  'test/simulation/scenes/seeds.',
+  'test/simulation/scenes/text-scenes.',
 ];
 
 export function startsFirst(file: string): boolean {
@@ -138,8 +148,6 @@ export function countsForCoverage(file: string): boolean {
 
 /** Path prefixes of the quick tests that cannot share a process. test/tiers.test.ts finds files that are missing here. */
 const OWN_PROCESS = [
-  // This one would make its batch the longest by far.
-  'test/simulation/scenes.',
   // These measure the memory of their process.
   'test/core/gossip/bounded.',
   'test/core/protocol/codec/snappy.',

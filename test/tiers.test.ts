@@ -20,6 +20,7 @@ t.test("a file's path decides its tier", async (t) => {
   for (const [file, tier] of [
     ['test/proxy/new.test.ts', 'quick'],
     ['test/simulation/new.test.ts', 'quick'],
+    ['test/simulation/scenes/new.test.ts', 'simulation'],
     ['test/proxy/new.system.test.ts', 'system'],
     ['test/interop/new.test.ts', 'system'],
     ['test/netns/new.test.ts', 'system'],

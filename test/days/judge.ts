@@ -22,6 +22,8 @@ export interface Side {
   readonly tables: readonly Table[];
   /** The pods that have the members' labels and never gossip. */
   readonly idle: readonly string[];
+  /** The pods whose init container is waiting for a fence. */
+  readonly waiting?: readonly string[];
   /** The members that still run, and that another one has declared dead in this round, once for each time. */
   readonly givenUp: readonly string[];
 }
@@ -117,7 +119,8 @@ export function judge(sight: Sight, circumstances: Circumstances): Judgement {
     faults.push('VERDICT: it suspects a merge, and no table has a foreigner');
 
   const isLost = faults.some((fault) => fault.startsWith('LOST'));
-  const fitting = isLost ? ['CutOff'] : fittingVerdicts(sight, circumstances);
+  const ofWaiting = (fenced.waiting ?? []).length > 0 ? ['PodsWaiting'] : [];
+  const fitting = isLost ? ['CutOff'] : [...fittingVerdicts(sight, circumstances), ...ofWaiting];
   if (!fitting.includes(status?.verdict ?? ''))
     faults.push(`VERDICT: it is ${status?.verdict}, and the members' tables say ${fitting.join(' or ')}`);
   const ready = readyOf(status);

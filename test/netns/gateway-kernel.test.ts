@@ -1,4 +1,4 @@
-/** A gateway on a node whose kernel lacks a module. test/simulation/unsupported-kernel.test.ts has the GossipRing's side. */
+/** A gateway on a node whose kernel lacks a module. test/simulation/scenes/unsupported-kernel.test.ts has the GossipRing's side. */
 import { chmodSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

@@ -35,7 +35,7 @@ export class AllowanceWatch {
     const fenced = [...gateway.node.pods.values()].filter(({ sandbox }) => sandbox?.path?.isResponsive);
     for (const [uid, deletion] of gateway.seenDeletions) {
       const isRecent = nowMs - deletion.atMs <= REVOKED_WITHIN_MS + SAMPLE_MS;
-      if (isRecent && !(isRunning && apiRoute.isUp)) this.#unconfirmed.add(deletion);
+      if (isRecent && !(isRunning && apiRoute.reaches(gateway.node))) this.#unconfirmed.add(deletion);
       const deleted = appPods.get(uid);
       if (deleted === undefined) continue;
       for (const pod of fenced) {

@@ -1,6 +1,7 @@
 /** The simulated cluster as a scene sees it: the chart is installed, and three rings run. */
 
 import type { RingName } from '../days/draw.ts';
+import { FaultLog } from './fault-log.ts';
 import type { World } from './model/world.ts';
 import { SimulatedRing } from './ring.ts';
 import { RINGS } from './scene.ts';
@@ -11,13 +12,18 @@ const VALUES_DELAY_MAX_MS = 10_000;
 
 export class Cluster {
   readonly world: World;
+  readonly faults: FaultLog;
   readonly #rings = new Map<RingName, SimulatedRing>();
   readonly #stageOfRing = new Map<RingName, ConfiguredStage>();
   #defaultStage: ConfiguredStage = 'auto';
   #releases = 0;
+  readonly #smallPods: readonly number[];
 
-  constructor(world: World) {
+  /** `smallPods` are the numbers of the pods that cannot wait for their fences. */
+  constructor(world: World, smallPods: readonly number[] = []) {
     this.world = world;
+    this.faults = new FaultLog(world);
+    this.#smallPods = smallPods;
   }
 
   get rings(): readonly SimulatedRing[] {
@@ -45,6 +51,7 @@ export class Cluster {
     for (const name of names) {
       const model = new StageModel(this.#stageOfRing.get(name), this.#defaultStage);
       this.#rings.set(name, new SimulatedRing(this.world, name, release, model));
+      this.ring(name).smallPods = this.#smallPods;
     }
     await Promise.all(names.map((name) => this.ring(name).create()));
   }

@@ -22,6 +22,7 @@ export const MEMBER_KINDS: readonly SceneKind[] = [
   'short-lived',
   'force-delete',
   'relabel',
+  'join-node',
 ];
 export const LAG_KINDS: readonly SceneKind[] = ['lag-watch', 'lag-slices'];
 export const CLUSTER_KINDS: readonly SceneKind[] = [
@@ -31,17 +32,23 @@ export const CLUSTER_KINDS: readonly SceneKind[] = [
   'upgrade',
   'cut-power',
   'set-clock',
+  'lose-node',
+  'partition',
 ];
 /** Gateways refuse each other's signatures if their clocks differ by much more. */
 const DRAWN_CLOCK_OFFSETS = ['-10', '0', '+10'];
 
+const DRAWN_NODE_COUNTS = ['3', '4', '5', '6'];
+const DRAWN_WAITING = ['all', 'all', 'some', 'some', 'none'];
+
 const NETWORK_ROUND_SHARE = 0.2;
 const CHURN_ROUND_SHARE = 0.25;
 
-/** A scene of `count` operations. A longer scene of the same seed begins with the same ones. */
+/** A scene of `count` operations, after the one that describes the cluster. A longer scene of the same seed begins with the same ones. */
 export function drawScene(seed: string, count: number): Scene {
   const dice = createDice(seed);
-  const rounds: Sequence[][] = [];
+  const words = [dice.pick(DRAWN_NODE_COUNTS), dice.pick(DRAWN_WAITING)];
+  const rounds: Sequence[][] = [[[{ kind: 'cluster', ring: undefined, words }]]];
   for (let left = count; left > 0; ) {
     const round: Sequence[] = [];
     for (const sequence of drawRound(dice)) {

@@ -1,10 +1,11 @@
 /** `npm run simulate`: plays scenes in the simulated cluster. README.md describes the options. */
 
-import { spawn } from 'node:child_process';
+import { fork } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { availableParallelism } from 'node:os';
 import { parseArgs } from 'node:util';
+import { groups } from '../../src/base/process/group-by.ts';
 import { drawScene } from './draw.ts';
 import type { LogLine } from './model/world.ts';
 import { playScene } from './play.ts';
@@ -40,40 +41,56 @@ function formatLine({ atMs, source, text }: LogLine): string {
   return `${start} ${msg} ${JSON.stringify(fields)}`;
 }
 
-/** Resolves with whether all passed. */
-async function playHere(seeds: readonly string[]): Promise<boolean> {
-  let hasPassed = true;
+function countLines(excused: readonly string[]): readonly string[] {
+  return groups(excused, (name) => name).map((same) => `  excused ${same.length}: ${same[0]}`);
+}
+
+interface SeedResult {
+  readonly hasPassed: boolean;
+  readonly excused: readonly string[];
+}
+
+async function playHere(seeds: readonly string[]): Promise<readonly SeedResult[]> {
+  const results: SeedResult[] = [];
   for (const seed of seeds) {
     const scene =
       options.scene === undefined ? drawScene(seed, positiveInteger('operations')) : readScene(options.scene);
     const cpuBefore = process.cpuUsage();
-    const { faults, played, simulatedMs, lines, digest } = await playScene(scene, seed);
+    const { faults, excused, played, simulatedMs, lines, digest } = await playScene(scene, seed);
     const { user, system } = process.cpuUsage(cpuBefore);
     const cost = `${Math.round(simulatedMs / 1_000)} s simulated in ${((user + system) / 1e6).toFixed(1)} CPU s`;
+    const hasPassed = faults.length === 0;
     const report = options.verbose ? lines.map(formatLine) : [];
-    report.push(`${faults.length === 0 ? 'ok' : 'FAILED'} seed ${seed}: ${cost}, digest ${digest}`);
-    if (faults.length > 0) {
-      const replay = `replay: npm run simulate -- --seeds ${seed} --scene '${printScene(played)}'`;
-      report.push(...[...faults, replay].map((line) => `  ${line}`));
-      hasPassed = false;
-    }
-    process.stdout.write(`${report.join('\n')}\n`);
+    report.push(`${hasPassed ? 'ok' : 'FAILED'} seed ${seed}: ${cost}, digest ${digest}`);
+    const replay = `replay: npm run simulate -- --seeds ${seed} --scene '${printScene(played)}'`;
+    if (!hasPassed) report.push(...[...faults, replay].map((line) => `  ${line}`));
+    process.stdout.write(`${[...report, ...countLines(excused)].join('\n')}\n`);
+    results.push({ hasPassed, excused });
   }
-  return hasPassed;
+  return results;
 }
 
-/** Shares the seeds among child processes. Resolves with whether all passed. */
-async function playInChildren(seeds: readonly string[], jobs: number): Promise<boolean> {
+/** Shares the seeds among child processes. One that crashes has no results. */
+async function playInChildren(seeds: readonly string[], jobs: number): Promise<readonly SeedResult[]> {
+  const results: SeedResult[] = [];
   const exits = Array.from({ length: jobs }, (_, job) => {
     const share = seeds.filter((_seed, index) => index % jobs === job);
     // The last occurrence of an option counts.
-    const args = [...process.execArgv, ...process.argv.slice(1), '--jobs=1', `--seeds=${share.join(',')}`];
-    return once(spawn(process.execPath, args, { stdio: 'inherit' }), 'exit');
+    const child = fork(process.argv[1] as string, [...process.argv.slice(2), '--jobs=1', `--seeds=${share.join(',')}`]);
+    child.on('message', (some: SeedResult[]) => results.push(...some));
+    return once(child, 'close');
   });
-  return (await Promise.all(exits)).every(([code]) => code === 0);
+  await Promise.all(exits);
+  return results;
 }
 
 const seeds = chooseSeeds();
 const jobs = Math.min(positiveInteger('jobs'), seeds.length);
-const hasPassed = await (jobs === 1 ? playHere(seeds) : playInChildren(seeds, jobs));
-process.exitCode = hasPassed ? 0 : 1;
+const results = await (jobs === 1 ? playHere(seeds) : playInChildren(seeds, jobs));
+const passed = results.filter(({ hasPassed }) => hasPassed).length;
+if (process.send !== undefined) process.send(results);
+else if (seeds.length > 1) {
+  const totals = countLines(results.flatMap(({ excused }) => excused));
+  process.stdout.write(`${[`${passed} of ${seeds.length} seeds passed`, ...totals].join('\n')}\n`);
+}
+process.exitCode = passed === seeds.length ? 0 : 1;

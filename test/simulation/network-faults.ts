@@ -1,6 +1,7 @@
 /** The operations `block` and `stall`. Each does the same to a fenced member and to its twin. */
 
 import { gapsIn, NETWORK_CODES } from '../days/judge.ts';
+import type { Cluster } from './cluster.ts';
 import type { Protocol } from './model/firewall.ts';
 import type { AppPod } from './model/pod.ts';
 import { GOSSIP_PORT, type Sandbox } from './model/sandbox.ts';
@@ -23,7 +24,7 @@ const STALL_MS = { app: 3_000, network: 1_000 } as const;
 const PROTOCOLS: Readonly<Record<string, readonly Protocol[]>> = { tcp: ['tcp'], udp: ['udp'], both: ['tcp', 'udp'] };
 
 /** Blocks a member's gossip port for a while. Resolves once the ring has recovered, or has had the time for that. */
-export async function block(world: World, ring: SimulatedRing, words: readonly string[]): Promise<void> {
+export async function block({ world, faults }: Cluster, ring: SimulatedRing, words: readonly string[]): Promise<void> {
   const [number, direction, protocol = ''] = words;
   const index = Number(number) % ring.size;
   const pods = ring.podsAt(index);
@@ -46,7 +47,7 @@ export async function block(world: World, ring: SimulatedRing, words: readonly s
     startedMs: world.nowMs,
   };
   ring.lastBlock = started;
-  await world.sleep(BLOCK_MS);
+  await faults.during({ kind: 'network', pod: started.pod }, () => world.sleep(BLOCK_MS));
 
   for (const pod of pods) sandboxOf(pod).firewall = undefined;
   ring.lastBlock = { ...started, endedMs: world.nowMs };
@@ -55,7 +56,7 @@ export async function block(world: World, ring: SimulatedRing, words: readonly s
 }
 
 /** Pauses a member's app, or drops all of its gossip, for a moment. */
-export async function stall(world: World, ring: SimulatedRing, [number, what]: readonly string[]): Promise<void> {
+export async function stall({ world }: Cluster, ring: SimulatedRing, [number, what]: readonly string[]): Promise<void> {
   const pods = ring.podsAt(Number(number) % ring.size);
   if (what === 'app') {
     await Promise.all(pods.map((pod) => pod.pauseApp(STALL_MS.app)));
@@ -68,7 +69,7 @@ export async function stall(world: World, ring: SimulatedRing, [number, what]: r
   for (const pod of pods) sandboxOf(pod).firewall = undefined;
 }
 
-async function awaitRecovery(world: World, ring: SimulatedRing): Promise<void> {
+export async function awaitRecovery(world: World, ring: SimulatedRing): Promise<void> {
   const untilMs = world.nowMs + Math.max(...Object.values(CLEARED_WITHIN_MS));
   await world.sleep(RECOVERED_MS);
   while (world.nowMs < untilMs && !hasRecovered(world, ring)) await world.sleep(POLL_MS);

@@ -4,11 +4,12 @@ import { isBelow, type Stage } from '../../src/core/policy/stage.ts';
 import { printOperation } from '../days/draw.ts';
 import type { GatewayPod } from './model/gateway.ts';
 import { block, stall } from './network-faults.ts';
-import { forceDelete, relabel, shortLived } from './pod-churn.ts';
+import { joinNode, loseNode, partition } from './node-churn.ts';
+import { forceDelete, relabel, reuseAddress, shortLived } from './pod-churn.ts';
 import type { SimulatedRing } from './ring.ts';
 import type { RoundState } from './round.ts';
 import type { SceneKind, SceneOperation, SceneRound } from './scene.ts';
-import { recordDistance, runStageCommand } from './stage-command.ts';
+import { recordDistance, recordForcedStage, runStageCommand } from './stage-command.ts';
 import type { ConfiguredStage } from './stage-model.ts';
 
 /** Longer than the leader's Lease lasts. */
@@ -48,14 +49,12 @@ const ON_MEMBERS = {
     if (what === 'pod') await ring.start([index]);
   },
 
-  async recycle({ undos }, ring, [number, manner = '']) {
+  async recycle(round, ring, [number, manner = '']) {
     const index = Number(number) % ring.size;
     await Promise.all(
       ring.podsAt(index).map(async (pod) => {
         await pod.crash();
-        const foreign = ring.createForeignPod(pod.spec.namespace, pod.node, manner);
-        undos.push(() => foreign.crash());
-        await foreign.start(pod.sandbox?.address);
+        await reuseAddress(round, ring, pod, manner);
       }),
     );
     await ring.start([index]);
@@ -72,9 +71,11 @@ const ON_MEMBERS = {
 
   relabel,
 
-  block: ({ cluster }, ring, words) => block(cluster.world, ring, words),
+  block: ({ cluster }, ring, words) => block(cluster, ring, words),
 
-  stall: ({ cluster }, ring, words) => stall(cluster.world, ring, words),
+  stall: ({ cluster }, ring, words) => stall(cluster, ring, words),
+
+  'join-node': joinNode,
 } satisfies Record<string, RingOperation>;
 
 const ON_A_STAGE = {
@@ -131,9 +132,12 @@ const ON_THE_CLUSTER: Record<
 
   /** The node hands out its addresses anew after the boot, so pods get those of other rings. The API server lists the old ones until then. */
   'cut-power'(round, [number = '']) {
-    const { world, rings } = round.cluster;
+    const { world, rings, faults } = round.cluster;
     const gateway = world.gateway(number);
     return round.inTurn([gateway, ...rings], async () => {
+      if (!world.gateways.includes(gateway)) return;
+      const end = faults.begin({ kind: 'gateway_down', node: gateway.node.name });
+      for (const { name } of rings) faults.forRound({ kind: 'address_reused', ring: name });
       const pods = [...gateway.node.pods.values()];
       const addresses = pods.map(({ sandbox }) => sandbox?.address);
       const shift = Math.floor(Math.random() * pods.length);
@@ -144,6 +148,7 @@ const ON_THE_CLUSTER: Record<
       gateway.replaceSandbox();
       const started = pods.map((pod, index) => pod.start(addresses[(index + shift) % pods.length]));
       if (hadGateway) await restart(gateway);
+      end();
       await Promise.all(started);
     });
   },
@@ -173,22 +178,28 @@ const ON_THE_CLUSTER: Record<
     withRunningGateway(round, round.cluster.world.gateway(node), async (gateway) => {
       await gateway.deletePod();
       gateway.createPod();
-      round.undos.push(() => gateway.startContainer());
+      const end = round.cluster.faults.begin({ kind: 'gateway_down', node: gateway.node.name });
+      round.undos.push(() => gateway.startContainer().then(end));
     }),
 
   /** Only the gateways lose it, so pods come and go that they do not hear of. */
-  async 'lose-api'({ cluster: { world } }) {
+  async 'lose-api'({ cluster: { world, faults } }) {
     world.apiRoute.cut();
-    await world.sleep(OUTAGE_MS);
+    await faults.during({ kind: 'pods_unseen' }, () => world.sleep(OUTAGE_MS));
     world.apiRoute.isUp = true;
   },
 
-  async 'lag-watch'({ cluster: { world } }, [number = '', resource = '', lag]) {
+  'lose-node': loseNode,
+
+  partition,
+
+  async 'lag-watch'({ cluster: { world, faults } }, [number = '', resource = '', lag]) {
     const { node } = world.gateway(number);
     if (node.watchLags.has(resource)) return;
     const mustRelist = lag === 'relist';
     node.watchLags.set(resource, mustRelist ? 'stalled' : Number(lag) * 1_000);
-    await world.sleep(mustRelist ? STALLED_WATCH_MS : LAG_MS);
+    const wait = () => world.sleep(mustRelist ? STALLED_WATCH_MS : LAG_MS);
+    await (resource === 'pods' ? faults.during({ kind: 'pods_unseen', node: node.name }, wait) : wait());
     node.watchLags.delete(resource);
     if (mustRelist) world.apiRoute.expire(node, resource);
   },
@@ -210,6 +221,9 @@ const ON_THE_CLUSTER: Record<
       for (const { sandbox } of gateway.node.pods.values()) if (sandbox !== undefined) sandbox.hasRules = false;
     }
   },
+
+  /** `playScene` has applied it before the cluster started. */
+  async cluster() {},
 
   wait: ({ cluster }, [seconds]) => cluster.world.sleep(Number(seconds) * 1_000),
 };
@@ -235,6 +249,7 @@ function performOne(round: RoundState, { kind, ring: name, words }: SceneOperati
 }
 
 function annotatePod(round: RoundState, ring: SimulatedRing, stage: Stage | undefined): void {
+  if (stage !== undefined) recordForcedStage(round, ring, stage, { pod: `${ring.name}-0` });
   ring.annotatePod(stage);
   if (stage === 'observe') round.opened.add(ring);
   if (stage !== undefined) recordDistance(round, ring, stage);
@@ -246,7 +261,11 @@ function withRunningGateway(
   gateway: GatewayPod,
   act: (gateway: GatewayPod) => Promise<unknown>,
 ): Promise<unknown> {
-  return round.inTurn([gateway], async () => gateway.process?.isRunning && act(gateway));
+  const fault = { kind: 'gateway_down', node: gateway.node.name } as const;
+  return round.inTurn(
+    [gateway],
+    async () => gateway.process?.isRunning && round.cluster.faults.during(fault, () => act(gateway)),
+  );
 }
 
 async function replacePod(gateway: GatewayPod): Promise<void> {

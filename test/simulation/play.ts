@@ -3,6 +3,7 @@
 import { createHash } from 'node:crypto';
 import { highestOf, type Stage } from '../../src/core/policy/stage.ts';
 import { SHAPES as DAY_SHAPES, type Operation } from '../days/draw.ts';
+import { judgeHarms } from '../days/harms.ts';
 import {
   type Circumstances,
   falseAlarmsIn,
@@ -10,13 +11,13 @@ import {
   gapsIn,
   isSpoilt,
   judge,
-  judgeGivenUp,
   readyOf,
   remedyIn,
   type Sight,
 } from '../days/judge.ts';
 import { AllowanceWatch } from './allowance-watch.ts';
 import { Cluster } from './cluster.ts';
+import { HarmWatch } from './harm-watch.ts';
 import { judgeStages, keepsOutMergedMember, keepsOutObservingMember, needsManualStepBack } from './judge.ts';
 import { type LogLine, World } from './model/world.ts';
 import { perform } from './operations.ts';
@@ -36,9 +37,14 @@ const SETTLE_MS = 780_000;
 /** The same while a gateway is down, when only the members are judged. The longest promise is that `auto` makes a ring whole within two minutes. */
 const SETTLE_MEMBERS_MS = 130_000;
 
+/** The numbers of the pods that cannot wait for their fences, if only some can. */
+const SMALL_PODS = [1, 2];
+
 export interface Outcome {
   /** Each begins with a ring's name and the promise that is broken. Empty if the scene passed. */
   readonly faults: readonly string[];
+  /** The name of the limit that has excused each harm (test/days/limits.ts). */
+  readonly excused: readonly string[];
   /** The rounds that were played. */
   readonly played: Scene;
   readonly simulatedMs: number;
@@ -49,20 +55,26 @@ export interface Outcome {
 
 /** The same scene and seed always have the same outcome. */
 export async function playScene(scene: Scene, seed: string): Promise<Outcome> {
-  const world = new World();
-  const cluster = new Cluster(world);
+  const cluster = clusterFor(scene);
+  const { world } = cluster;
+  const harms = new HarmWatch(cluster);
+  const excused: string[] = [];
   const played: SceneRound[] = [];
   const faults: string[] = [];
   try {
     await world.run(seed, async () => {
       const allowances = new AllowanceWatch(world);
       allowances.start();
+      harms.start();
       await cluster.start();
       for (const round of scene) {
         played.push(round);
         const found = await new RoundPlayer(cluster, round).play();
-        faults.push(...allowances.faults, ...found);
+        const judged = judgeHarms(harms.take(), cluster.faults.all);
+        faults.push(...allowances.faults, ...judged.faults, ...found);
+        excused.push(...judged.excused);
         if (faults.length > 0) return;
+        await prepareNextRound(cluster, harms);
       }
     });
   } catch (error) {
@@ -70,15 +82,36 @@ export async function playScene(scene: Scene, seed: string): Promise<Outcome> {
   }
   const { lines, nowMs } = world;
   const digest = createHash('sha256').update(JSON.stringify(lines)).digest('hex').slice(0, 12);
-  return { faults, played, simulatedMs: nowMs, lines, digest };
+  return { faults, excused, played, simulatedMs: nowMs, lines, digest };
+}
+
+/** Applies the scene's `cluster` operation. Without one, the cluster has two nodes, and all apps wait for their fences. */
+function clusterFor(scene: Scene): Cluster {
+  const [nodes = '2', waiting = 'all'] = scene.flat(2).find(({ kind }) => kind === 'cluster')?.words ?? [];
+  const world = new World(Number(nodes));
+  world.hasWebhook = waiting !== 'none';
+  return new Cluster(world, waiting === 'some' ? SMALL_PODS : []);
+}
+
+async function prepareNextRound(cluster: Cluster, harms: HarmWatch): Promise<void> {
+  const { world, rings } = cluster;
+  for (const ring of rings) ring.model.settle(highestOf(ring.fences().map(({ stage }) => stage)));
+  const spoilt = rings.filter((ring) => ring.hasMetForeignMember || isSpoilt(ring.look())).map(({ name }) => name);
+  if (spoilt.length > 0) {
+    world.log('scene', `replacing ${spoilt.join(', ')}`);
+    const beforeMs = world.nowMs;
+    await cluster.renew(spoilt);
+    harms.forget(spoilt, beforeMs);
+    // A new ring starts at `enforce`, and then goes down to its configured stage. That is no part of the next round.
+    await world.sleep(STEADY_MS);
+  }
+  cluster.faults.endRound();
 }
 
 class RoundPlayer {
   readonly #cluster: Cluster;
   readonly #round: SceneRound;
   readonly #state: RoundState;
-  /** The rings for which `hasMergedPartlyFiltered` was true until the judge raised their fences. */
-  readonly #mergedPartlyFiltered = new Set<SimulatedRing>();
   #isUndone = false;
 
   constructor(cluster: Cluster, round: SceneRound) {
@@ -101,13 +134,10 @@ class RoundPlayer {
     void watch.run();
     const judged = await this.#performAndJudge();
     watch.stop();
-    const faults = [...[...watch.faults].flatMap(([ring, found]) => named(ring, found)), ...judged];
-    if (faults.length === 0) await this.#prepareNextRound();
-    return faults;
+    return [...[...watch.faults].flatMap(([ring, found]) => named(ring, found)), ...judged];
   }
 
   async #performAndJudge(): Promise<readonly string[]> {
-    const { rings } = this.#cluster;
     const state = this.#state;
     await perform(state, this.#round);
     if (state.faults.length > 0) return state.faults;
@@ -117,22 +147,7 @@ class RoundPlayer {
       await Promise.all(state.undos.map((undo) => undo()));
     }
     this.#isUndone = true;
-    const faults = await this.#settleAll();
-    if (faults.length > 0) return faults;
-    const judged = rings.filter((ring) => !hasMergedPartlyFiltered(ring) && !this.#mergedPartlyFiltered.has(ring));
-    return judged.flatMap((ring) => named(ring, judgeGivenUp(ring.look(), this.#circumstancesOf(ring)).faults));
-  }
-
-  async #prepareNextRound(): Promise<void> {
-    const { world, rings } = this.#cluster;
-    for (const ring of rings) ring.model.settle(highestOf(ring.fences().map(({ stage }) => stage)));
-    const spoilt = rings.filter((ring) => ring.hasMetForeignMember || isSpoilt(ring.look())).map(({ name }) => name);
-    if (spoilt.length > 0) {
-      world.log('scene', `replacing ${spoilt.join(', ')}`);
-      await this.#cluster.renew(spoilt);
-      // A new ring starts at `enforce`, and then goes down to its configured stage. That is no part of the next round.
-      await world.sleep(STEADY_MS);
-    }
+    return this.#settleAll();
   }
 
   async #settleAll(): Promise<readonly string[]> {
@@ -180,7 +195,6 @@ class RoundPlayer {
   }
 
   async #raiseObservingFence(ring: SimulatedRing, followed: Set<string>): Promise<void> {
-    if (hasMergedPartlyFiltered(ring)) this.#mergedPartlyFiltered.add(ring);
     if (ring.model.podAnnotation !== undefined) {
       ring.annotatePod(undefined);
       await this.#cluster.world.sleep(POLL_MS);
@@ -192,11 +206,12 @@ class RoundPlayer {
   async #followRemedy(ring: SimulatedRing, followed: Set<string>): Promise<void> {
     const message = readyOf(ring.status())?.message ?? '';
     const words = remedyIn(message)?.command ?? [];
-    const namedNode = /the gateway's pod on (?:node|each of the nodes) node(\d)/.exec(message)?.[1];
+    const namedNode = /the gateway's pod on (?:node|each of the nodes) node(\d+)/.exec(message)?.[1];
     const remedy = [...words, namedNode].join();
     if (words[0] !== 'stage' || followed.has(remedy)) return;
     followed.add(remedy);
-    const node = namedNode ?? (this.#cluster.world.gateway('1').process?.isRunning ? '1' : '2');
+    const running = this.#cluster.world.gateways.find(({ process }) => process?.isRunning);
+    const node = namedNode ?? `${running?.node.number}`;
     const command = {
       stage: words[1] as Stage,
       node,
@@ -222,21 +237,18 @@ class RoundPlayer {
 }
 
 /** The operation of an ordinary day that has the same documented limits, if there is one. */
-function asDayOperation(operation: SceneOperation): Operation | [] {
+function asDayOperation(operation: SceneOperation): Operation | readonly Operation[] {
   const { kind, words } = operation;
   // A gateway cannot fence a new pod before its watch has delivered it. After a second's delay, the member still has time to refute a suspicion.
   if (kind === 'lag-watch' && words[1] === 'pods' && words[2] !== '1') return { ...operation, kind: 'lose-api' };
+  if (kind === 'join-node')
+    return [
+      { ...operation, kind: 'recycle' },
+      { kind: 'lose-api', ring: undefined, words },
+    ];
+  if (kind === 'partition' || kind === 'lose-node') return { ...operation, kind: 'lose-api' };
   if (kind === 'short-lived' || kind === 'force-delete') return { ...operation, kind: 'recycle' };
   return kind in DAY_SHAPES && kind !== 'lower' ? (operation as Operation) : [];
-}
-
-/**
- * Whether a ring has merged while someone keeps a part of it at `observe`. The other ring accuses the members whose fences filter, and a fence at `observe`
- * must pass that on (docs/design/merges.md). Such a member may be declared dead, but it must be back at the round's end.
- */
-function hasMergedPartlyFiltered(ring: SimulatedRing): boolean {
-  const stages = new Set(ring.fences().map(({ stage }) => stage));
-  return ring.hasMetForeignMember && stages.has('observe') && stages.size > 1;
 }
 
 /**

@@ -6,7 +6,7 @@ import type { World } from './model/world.ts';
 import type { SimulatedRing } from './ring.ts';
 import type { RoundState } from './round.ts';
 
-/** A short-lived pod has the number of a member plus this, so it runs on that member's node, and clashes with no other pod. */
+/** A short-lived pod has the number of a member plus this, so that it clashes with no other pod. */
 const SHORT_LIVED_OFFSET = 10;
 /** Longer than an outage of the API server and the longest backoff of a watch. */
 const DELETION_SEEN_WITHIN_MS = 90_000;
@@ -16,7 +16,8 @@ const POLL_MS = 100;
 export async function shortLived(round: RoundState, ring: SimulatedRing, words: readonly string[]): Promise<void> {
   const [number, listing, newOwner = ''] = words;
   const index = Number(number) % ring.size;
-  const pods = ring.createUncountedPods(index + SHORT_LIVED_OFFSET);
+  const { node } = ring.podsAt(index)[0] as AppPod;
+  const pods = ring.createUncountedPods(index + SHORT_LIVED_OFFSET, node);
   await Promise.all(pods.map((pod) => pod.runBriefly(listing === 'listed')));
   if (newOwner === 'ours') await moveMember(ring, index, pods);
   else await startForeignPods(round, ring, pods, newOwner);
@@ -55,20 +56,29 @@ async function moveMember(ring: SimulatedRing, index: number, pods: readonly App
  * (docs/design/identity.md), so this waits for that.
  */
 async function startForeignPods(
-  { cluster: { world }, undos }: RoundState,
+  round: RoundState,
   ring: SimulatedRing,
   pods: readonly AppPod[],
   manner: string,
 ): Promise<void> {
+  const { world } = round.cluster;
   await awaitDeletionSeen(world, pods[0] as AppPod);
   await world.sleepBetween(REVOKED_WITHIN_MS, 5_000);
-  await Promise.all(
-    pods.map((pod) => {
-      const foreign = ring.createForeignPod(pod.spec.namespace, pod.node, manner);
-      undos.push(() => foreign.crash());
-      return foreign.start(pod.sandbox?.address);
-    }),
-  );
+  await Promise.all(pods.map((pod) => reuseAddress(round, ring, pod, manner)));
+}
+
+/** Starts a foreign member at the address of `pod`, until the round has been judged. */
+export function reuseAddress(
+  { cluster, undos }: RoundState,
+  ring: SimulatedRing,
+  pod: AppPod,
+  manner: string,
+  node = pod.node,
+): Promise<void> {
+  const foreign = ring.createForeignPod(pod.spec.namespace, node, manner);
+  undos.push(() => foreign.crash());
+  cluster.faults.forRound({ kind: 'address_reused', ring: pod.spec.namespace });
+  return foreign.start(pod.sandbox?.address);
 }
 
 async function awaitDeletionSeen(world: World, { uid }: AppPod): Promise<void> {

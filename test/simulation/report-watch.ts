@@ -15,11 +15,12 @@ import { hasLasted, judgeSignals } from './signal-judge.ts';
 const SAMPLE_MS = 5_000;
 
 /** These can lower a ring's stage, or leave a new member without a fence, for which `auto` lowers it. */
-const LOWERING_KINDS: readonly SceneKind[] = [...STAGE_KINDS, 'lose-image'];
+const LOWERING_KINDS: readonly SceneKind[] = [...STAGE_KINDS, 'lose-image', 'join-node'];
 
 /** These can keep a gateway from reporting, or make a fence reject the ring's own members, for more than a moment. */
 const TAMPERING_KINDS: readonly SceneKind[] = [
   ...(['lose-gateway', 'lose-image', 'lose-api', 'cut-power', 'upgrade', 'uninstall'] as const),
+  ...(['join-node', 'lose-node', 'partition'] as const),
   ...(['command', 'lower', 'annotate-pod'] as const),
 ];
 
@@ -84,10 +85,10 @@ export class ReportWatch {
     const { world } = this.#cluster;
     const processes = world.gateways.map(({ process }) => process);
     const haveRun = processes.every((process, index) => process?.isRunning && process === this.#gateways[index]);
-    const areUp = haveRun && world.apiRoute.isUp;
+    const areUp = haveRun && world.isApiUp;
     // An outage ends between two samples, so it may have lasted until the first sample after it.
     if (!areUp || !this.#wereGatewaysUp) this.#gatewaysUpSinceMs = world.nowMs;
-    this.#wereGatewaysUp = world.apiRoute.isUp && processes.every((process) => process?.isRunning);
+    this.#wereGatewaysUp = world.isApiUp && processes.every((process) => process?.isRunning);
     this.#gateways = processes;
   }
 

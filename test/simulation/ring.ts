@@ -4,7 +4,7 @@ import type { PeerFailure } from '../../src/commands/demo/member.ts';
 import type { TableEvent } from '../../src/commands/demo/table.ts';
 import type { Stage } from '../../src/core/policy/stage.ts';
 import { type RingStatus, readStatus } from '../../src/modes/leader/status.ts';
-import type { RingName } from '../days/draw.ts';
+import { RING_NAMES, type RingName } from '../days/draw.ts';
 import type { Side, Sight, Table } from '../days/judge.ts';
 import { firstSizeOf, idlePodsOf } from '../days/layout.ts';
 import type { ObjectKey } from './model/api-server.ts';
@@ -42,13 +42,18 @@ export class SimulatedRing {
   /** What the fenced members have noticed of each other in this round. */
   symptoms: Symptom[] = [];
   lastBlock: Block | undefined;
+  /** The numbers of the pods whose memory limit is too low to wait for a fence. */
+  smallPods: readonly number[] = [];
   /** signal-judge.ts describes the fields. */
   readonly problems = { incompleteSinceMs: undefined as number | undefined, troubledMs: 0, tamperedMs: 0 };
   /** The members that were declared dead in this round, once for each time. */
   #declaredDead: string[] = [];
+  readonly #stagesInRound = new Set<Stage>();
   readonly #world: World;
   readonly #release: string;
   readonly #pods = new Map<string, AppPod>();
+  /** A pod's replacements stay on its node, as long as that is in service. */
+  readonly #placements = new Map<number, ClusterNode>();
 
   constructor(world: World, name: RingName, release: string, model: StageModel) {
     this.#world = world;
@@ -73,7 +78,16 @@ export class SimulatedRing {
     this.annotateNamespace(undefined);
   }
 
+  /** The stages that the scene has asked for since the round began. Fences may still be at any of them. */
+  stagesInRound(): readonly Stage[] {
+    for (const stage of Object.values(this.model.allowedStages(true))) this.#stagesInRound.add(stage);
+    for (const stage of Object.values(this.model.ringStages())) this.#stagesInRound.add(stage);
+    return [...this.#stagesInRound];
+  }
+
   startRound(): void {
+    // A single member cannot advance.
+    if (this.size > 1) this.#stagesInRound.clear();
     this.hasMetForeignMember = false;
     this.symptoms = [];
     this.#declaredDead = [];
@@ -115,8 +129,14 @@ export class SimulatedRing {
     return this.groups.flatMap((group) => this.#pods.get(`${group}-${index}`) ?? []);
   }
 
-  /** Creates a pod and its twin, which the judge does not expect in the members' tables. */
-  createUncountedPods(index: number): readonly AppPod[] {
+  /** Makes the next pod with that number start on `node`. */
+  place(index: number, node: ClusterNode): void {
+    this.#placements.set(index, node);
+  }
+
+  /** Creates a pod and its twin on `node`. The judge does not expect them in the members' tables. */
+  createUncountedPods(index: number, node: ClusterNode): readonly AppPod[] {
+    this.place(index, node);
     return this.groups.map((group) => this.#createPod(group, index));
   }
 
@@ -177,7 +197,8 @@ export class SimulatedRing {
     });
     const idle = pods.filter(({ spec }) => spec.app === undefined).map(({ spec }) => spec.name);
     const givenUp = this.#declaredDead.filter((name) => tables.some((table) => table.name === name));
-    return { name: group, tables, idle, givenUp };
+    const waiting = pods.filter(({ isWaiting }) => isWaiting).map(({ spec }) => spec.name);
+    return { name: group, tables, idle, waiting, givenUp };
   }
 
   #createPod(group: string, index: number): AppPod {
@@ -192,7 +213,7 @@ export class SimulatedRing {
       onMemberEvent: (event: TableEvent) => pod.exists && this.#recordEvent(name, event),
       onPeerFailure: (failure: PeerFailure) => pod.exists && this.#recordFailure(name, failure),
     };
-    const pod: AppPod = new AppPod(this.#world.nodes[index % 2] as ClusterNode, {
+    const pod: AppPod = new AppPod(this.#nodeOf(index), {
       namespace: group,
       name,
       labels: isFenced
@@ -200,8 +221,19 @@ export class SimulatedRing {
         : {},
       annotations: stage === undefined ? {} : { [STAGE_ANNOTATION]: stage },
       app: idlePodsOf(this.name).includes(index) ? undefined : app,
+      hasLowMemoryLimit: this.smallPods.includes(index),
     });
     return pod;
+  }
+
+  /** With two nodes, even pods run on the first. With more, each ring begins at another node. */
+  #nodeOf(index: number): ClusterNode {
+    const { nodes } = this.#world;
+    const placed = this.#placements.get(index);
+    if (placed !== undefined && nodes.includes(placed)) return placed;
+    const node = nodes[(index + 2 * RING_NAMES.indexOf(this.name)) % nodes.length] as ClusterNode;
+    this.place(index, node);
+    return node;
   }
 
   async #delete(indices: readonly number[]): Promise<void> {
@@ -254,7 +286,9 @@ export class SimulatedRing {
   }
 
   #addressesOf(group: string): readonly string[] {
-    return this.#podsOf(group).flatMap(({ sandbox }) => (sandbox?.isAttached ? sandbox.address : []));
+    // The pods of a lost node stay in DNS until their objects are deleted.
+    const isListed = (pod: AppPod) => pod.sandbox?.isAttached || (pod.exists && !this.#world.nodes.includes(pod.node));
+    return this.#podsOf(group).flatMap((pod) => (isListed(pod) ? (pod.sandbox?.address ?? []) : []));
   }
 
   #indicesAt(size: number): readonly number[] {

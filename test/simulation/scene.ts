@@ -5,7 +5,8 @@ import { SHAPES as DAY, type Operation, printOperation, readOperation, type Shap
 
 /** `traces` has an idle pod. Only `logs` repeats its join. */
 export const RINGS = ['traces', 'logs', 'agents'] as const;
-export const NODES = ['1', '2'];
+/** Taken modulo the number of nodes. */
+export const NODES = ['1', '2', '3', '4', '5', '6'];
 
 const PODS = ['0', '1', '2', '3'];
 
@@ -25,10 +26,10 @@ export const SHAPES = {
   stage: onRings(DAY.stage),
   lower: onRings(DAY.lower),
   'stage-all': DAY['stage-all'],
-  'cut-power': DAY['cut-power'],
+  'cut-power': { ...DAY['cut-power'], words: [NODES] },
   upgrade: DAY.upgrade,
-  'lose-gateway': DAY['lose-gateway'],
-  'lose-image': DAY['lose-image'],
+  'lose-gateway': { ...DAY['lose-gateway'], words: [[...NODES, 'leader', 'leader'], DAY['lose-gateway'].words[1]] },
+  'lose-image': { ...DAY['lose-image'], words: [NODES] },
   'lose-api': DAY['lose-api'],
   command: { weight: 12, rings: RINGS, words: [STAGES, ['fleet', 'fleet', 'gateway'], NODES, ['forced', 'checked']] },
   'annotate-pod': { weight: 2, rings: RINGS, words: [[...STAGES, 'none', 'none']] },
@@ -40,6 +41,10 @@ export const SHAPES = {
   relabel: { weight: 1, rings: RINGS, words: [PODS, ['0.1', '1']] },
   'lag-watch': { weight: 6, words: [NODES, WATCHED, ['1', '5', 'relist']] },
   'lag-slices': { weight: 2, words: [['1', '5', '15']] },
+  'join-node': { weight: 4, rings: RINGS, words: [PODS, ['5', '30', '150']] },
+  'lose-node': { weight: 3, words: [NODES, ['none', 'quiet', 'knocking', 'plain']] },
+  partition: { weight: 3, words: [NODES, ['nodes', 'api'], ['20', '60']] },
+  cluster: { weight: 0, words: [NODES.slice(1), ['all', 'some', 'none']] },
   uninstall: { weight: 0, words: [] },
   wait: { weight: 0, words: [['0.1', '1', '5', '15', '60', '600']] },
   expect: { weight: 0, rings: RINGS, words: [STAGES] },

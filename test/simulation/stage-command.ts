@@ -1,6 +1,8 @@
 /** Runs `ringfence stage`, and tells the stage model what the command says that it did. */
 
 import { isBelow, STAGES, type Stage } from '../../src/core/policy/stage.ts';
+import type { Fault } from '../days/harms.ts';
+import type { GatewayPod } from './model/gateway.ts';
 import type { SimulatedRing } from './ring.ts';
 import type { RoundState } from './round.ts';
 import type { ManualStep } from './stage-model.ts';
@@ -27,6 +29,8 @@ export async function runStageCommand(round: RoundState, ring: SimulatedRing, co
     running.overlaps = true;
   }
   round.commands.add(running);
+  if (stage === 'observe') round.cluster.faults.forRound({ kind: 'open', ring: ring.name });
+  if (force) for (const one of nodesForcedApart(round, command)) recordForcedStage(round, ring, stage, { node: one });
   const { isOk, output } = await world.gateway(node).runStageCommand(stage, { ring: ring.id, fleet, force });
   round.commands.delete(running);
   world.log('scene', `ringfence stage ${stage} ${isOk ? 'succeeded' : 'failed'}:\n${output}`);
@@ -54,7 +58,24 @@ export async function runStageCommand(round: RoundState, ring: SimulatedRing, co
   // A lower annotation takes effect whenever its gateway first sees it, which may be after the command.
   const { podAnnotation = stage } = ring.model;
   const isAboveAnnotation = STAGES.indexOf(stage) - STAGES.indexOf(podAnnotation) > 1;
-  if (force && isAboveAnnotation && !world.apiRoute.isUp) round.forcedApart.add(ring);
+  if (force && isAboveAnnotation && !world.isApiUp) round.forcedApart.add(ring);
+}
+
+/** A command without `--fleet` changes only its own node. One with `--fleet` misses the nodes that it cannot reach. */
+function nodesForcedApart({ cluster: { world } }: RoundState, { node, fleet }: StageCommand): readonly string[] {
+  const isUnreachable = (gateway: GatewayPod) => !gateway.process?.isRunning || gateway.node.isPartitioned;
+  return (fleet ? world.gateways.filter(isUnreachable) : [world.gateway(node)]).map((gateway) => gateway.node.name);
+}
+
+/** Records a fault if some fences are forced to a stage that may be two or more away from that of the others. */
+export function recordForcedStage(
+  { cluster: { faults } }: RoundState,
+  ring: SimulatedRing,
+  stage: Stage,
+  fences: Pick<Fault, 'node' | 'pod'>,
+): void {
+  const isFar = (other: Stage) => Math.abs(STAGES.indexOf(other) - STAGES.indexOf(stage)) > 1;
+  if (ring.stagesInRound().some(isFar)) faults.forRound({ kind: 'stages_apart', ring: ring.name, ...fences });
 }
 
 /** Records whether a fence that is forced to `stage` is two stages or more from another one. */

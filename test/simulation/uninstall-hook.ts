@@ -11,7 +11,7 @@ const ENV = { RELEASE: 'ringfence', IMAGE: 'ringfence:test' };
 
 export async function runHook(world: World, step: HookStep, env: Readonly<Record<string, string>> = {}) {
   const { node } = world.gateway('1');
-  const host = new Host(world.network, node.allocateAddress());
+  const host = new Host(world.network, node.allocateAddress(), node);
   const job = new SimulatedProcess(world.scheduler, node, host);
   const lines: string[] = [];
   const log = (line: string) => void lines.push(line);

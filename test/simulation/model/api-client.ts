@@ -37,6 +37,15 @@ export class ApiRoute {
     for (const watch of this.watches) watch.abort();
   }
 
+  cutNode(node: ClusterNode): void {
+    node.lacksApiRoute = true;
+    for (const watch of this.watches) if (watch.node === node) watch.abort();
+  }
+
+  reaches(node: ClusterNode): boolean {
+    return this.isUp && !node.lacksApiRoute;
+  }
+
   /** Ends a gateway's watches of one resource with "410 Gone", so that it must list the objects again. */
   expire(node: ClusterNode, resource: string): void {
     for (const watch of this.watches) {
@@ -131,7 +140,7 @@ export class ApiClient implements WritableApi {
 
   async #reachServer(): Promise<ApiServer> {
     await this.#process.sleep(LATENCY_MS);
-    if (!this.#route.isUp) throw connectionError(SERVER, systemError('ECONNREFUSED'));
+    if (!this.#route.reaches(this.#node)) throw connectionError(SERVER, systemError('ECONNREFUSED'));
     return this.#route.server;
   }
 }

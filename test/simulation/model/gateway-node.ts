@@ -116,8 +116,8 @@ export class SimulatedGatewayNode implements GatewayNode {
     };
     return {
       network,
-      // No other program takes a gossip port here.
-      watchPorts: () => ({ isTaken: () => false, close() {} }),
+      // No other program takes a gossip port here. Only a pod that has rules can tell that.
+      watchPorts: () => ({ isTaken: () => (sandbox.hasRules ? false : undefined), close() {} }),
       installRules: () => setRules(true),
       installWatchRulesOnly: async () => void (await setRules(false)),
       removeRules: () => setRules(false),

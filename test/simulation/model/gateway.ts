@@ -10,6 +10,7 @@ import { TABLE_REVISION } from '../../../src/modes/gateway/known-apps.ts';
 import { REVISION_LABEL } from '../../../src/modes/gateway/other-gateways.ts';
 import type { Overview } from '../../../src/report/admin/overview/model.ts';
 import { overviewOf } from '../../../src/report/admin/overview/overview.ts';
+import type { ObjectKey } from './api-server.ts';
 import type { SeenDeletion } from './deletion-log.ts';
 import { STATE_DIRECTORY } from './disk.ts';
 import { SimulatedGatewayNode } from './gateway-node.ts';
@@ -19,7 +20,7 @@ import { SimulatedProcess } from './process.ts';
 
 /** The name of the Helm release, of its namespace and of its Lease. */
 export const RELEASE = 'ringfence';
-const ADMIN_PORT = 9746;
+export const ADMIN_PORT = 9746;
 const OVERVIEW_TIMEOUT_MS = 100;
 export const WRITE_TOKEN = 'the-write-token-of-the-simulation';
 const POD_LABELS = {
@@ -55,6 +56,10 @@ export class GatewayPod {
     this.node = node;
   }
 
+  get key(): ObjectKey {
+    return { resource: 'pods', namespace: RELEASE, name: this.name };
+  }
+
   get process(): SimulatedProcess | undefined {
     return this.#container?.process;
   }
@@ -76,14 +81,14 @@ export class GatewayPod {
   /** Gives the pod a new address. */
   replaceSandbox(): void {
     this.#host?.detach();
-    this.#host = new Host(this.node.world.network, this.node.allocateAddress());
+    this.#host = new Host(this.node.world.network, this.node.allocateAddress(), this.node);
     this.#setStatus({ podIP: this.#host.address });
   }
 
   /** Stops the gateway as SIGTERM does, and deletes its pod. */
   async deletePod(): Promise<void> {
     const { world } = this.node;
-    const key = { resource: 'pods', namespace: RELEASE, name: this.name };
+    const { key } = this;
     const container = this.#container;
     const running = container?.running;
     world.api.patch(key, { metadata: { deletionTimestamp: new Date(Date.now()).toISOString() } });
@@ -113,6 +118,12 @@ export class GatewayPod {
   kill(): void {
     this.process?.kill();
     this.#setStatus({ conditions: [{ type: 'Ready', status: 'False' }] });
+  }
+
+  /** Its node has failed. The API server is not told. */
+  destroySandbox(): void {
+    this.process?.kill();
+    this.#host?.detach();
   }
 
   /** Updates the mounted ConfigMap to the chart's current values. */
@@ -150,12 +161,12 @@ export class GatewayPod {
   }
 
   #setStatus(status: object): void {
-    this.node.world.api.patch({ resource: 'pods', namespace: RELEASE, name: this.name }, { status });
+    this.node.world.api.patch(this.key, { status });
   }
 }
 
 /** The file that the chart renders from its `gateway` values. */
-function configOf(gateway: object): Config {
+export function configOf(gateway: object): Config {
   const file = {
     gateway,
     log: { format: 'json' },

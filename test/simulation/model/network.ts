@@ -1,11 +1,11 @@
-/** The pod network. It delays traffic by about a millisecond, and loses only what a firewall drops or what is sent to an address that nobody has. */
+/** The pod network. It delays traffic by about a millisecond, and loses only what a firewall or a partition drops, or what is sent to an address that nobody has. */
 
 import type { Socket as DatagramSocket } from 'node:dgram';
 import { EventEmitter } from 'node:events';
 import type { Socket } from 'node:net';
 import type { Endpoint } from '../../../src/proxy/contract.ts';
 import { drops, type FirewallRule, type Protocol } from './firewall.ts';
-import type { SimulatedProcess } from './process.ts';
+import { canReach, type Machine, type SimulatedProcess } from './process.ts';
 import { MemorySocket, systemError } from './socket.ts';
 
 export interface Listener {
@@ -34,13 +34,15 @@ export type PodNetwork = Map<string, Host>;
 export class Host {
   readonly network: PodNetwork;
   readonly address: string;
+  readonly node: Machine | undefined;
   firewall: FirewallRule | undefined;
   readonly #listeners = new Map<number, Listener>();
   readonly #receivers = new Map<number, Receiver>();
   #nextPort = FIRST_EPHEMERAL_PORT;
   readonly #listenCounts = new Map<number, number>();
 
-  constructor(network: PodNetwork, address: string) {
+  constructor(network: PodNetwork, address: string, node?: Machine) {
+    this.node = node;
     this.network = network;
     this.address = address;
     network.set(address, this);
@@ -122,11 +124,12 @@ export class Host {
     return this.isAttached ? this.network.get(address) : undefined;
   }
 
-  /** The host at `to`, unless its firewall or ours drops the packet. */
+  /** The host at `to`, unless a partition, its firewall or ours drops the packet. */
   protected reachablePeer(protocol: Protocol, { address, port }: Endpoint): Host | undefined {
     const peer = this.peerAt(address);
     if (peer === this) return peer;
     const isDropped =
+      !canReach(this.node, peer?.node) ||
       drops(this.firewall, { direction: 'out', protocol, port, peer: address }) ||
       drops(peer?.firewall, { direction: 'in', protocol, port, peer: this.address });
     return isDropped ? undefined : peer;

@@ -15,6 +15,9 @@ export class ClusterNode implements Machine {
   readonly name: string;
   readonly disk = new Disk();
   clockOffsetMs = 0;
+  isPartitioned = false;
+  /** Whether its gateway is cut off from the API server, although other nodes are not. */
+  lacksApiRoute = false;
   /** What its kernel lacks for the rules. */
   kernelProblem: string | undefined;
   /** The pods that have a network namespace, by the name of its file. */

@@ -1,13 +1,18 @@
 /** The pod of an app, and what the kubelet does with it. */
 
 import type { EmbeddedMember } from '../../../src/commands/demo/member.ts';
+import { AWAIT_CONTAINER } from '../../../src/inputs/kubernetes/fence-wait.ts';
+import type { Member } from '../../days/harms.ts';
 import type { ObjectKey } from './api-server.ts';
 import { type AppSettings, startApp } from './app.ts';
 import type { ClusterNode } from './node.ts';
 import { SimulatedProcess } from './process.ts';
 import { GOSSIP_PORT, Sandbox } from './sandbox.ts';
+import { admitPod, runAwaitContainer } from './webhook.ts';
 
 const LEAVE_TIMEOUT_MS = 2_000;
+/** How long a scene waits for a pod whose init container is running. The pod then goes on waiting by itself. */
+const START_PATIENCE_MS = 30_000;
 
 export interface PodSpec {
   readonly namespace: string;
@@ -16,6 +21,15 @@ export interface PodSpec {
   readonly annotations: Readonly<Record<string, string>>;
   /** Undefined for an idle pod, which never opens its gossip port. */
   readonly app: AppSettings | undefined;
+  /** Such a pod cannot wait for its fence. */
+  readonly hasLowMemoryLimit?: boolean;
+}
+
+/** One start of a pod's app. */
+export interface AppRun extends Member {
+  /** The name of its member. */
+  readonly name: string;
+  readonly appPod: AppPod;
 }
 
 /** Call its methods in the scene's process. */
@@ -29,6 +43,15 @@ export class AppPod {
   sandbox: Sandbox | undefined;
   /** Undefined while the app does not run. */
   member: EmbeddedMember | undefined;
+  /** Whether someone has asked for its deletion. */
+  isTerminating = false;
+  /** Whether its init container is waiting for a fence. */
+  isWaiting = false;
+  readonly #createdMs: number;
+  readonly #waitsForFence: boolean;
+  #sandboxMs = 0;
+  #sandboxes = 0;
+  /** Its init container or its app. */
   #process: SimulatedProcess | undefined;
 
   /** Creates the pod's object. It is pending until `start`. */
@@ -38,9 +61,13 @@ export class AppPod {
     this.node = node;
     this.key = { resource: 'pods', namespace, name };
     const metadata = { namespace, name, labels, annotations };
-    const containers = [{ name: 'app', ports: [{ name: 'gossip', containerPort: GOSSIP_PORT }] }];
+    const resources = spec.hasLowMemoryLimit && { resources: { limits: { memory: '64Mi' } } };
+    const containers = [{ name: 'app', ports: [{ name: 'gossip', containerPort: GOSSIP_PORT }], ...resources }];
     const object = { metadata, spec: { nodeName: node.name, containers }, status: { phase: 'Pending' } };
-    this.uid = node.world.api.create('pods', object).metadata.uid as string;
+    const admitted = admitPod(node.world, object);
+    this.#waitsForFence = admitted !== object;
+    this.#createdMs = node.world.nowMs;
+    this.uid = node.world.api.create('pods', admitted).metadata.uid as string;
     node.world.appPods.set(this.uid, this);
   }
 
@@ -51,15 +78,20 @@ export class AppPod {
 
   /** Creates a network namespace and starts the app in it. As with a real kubelet, the API server learns the address last. */
   async start(address?: string): Promise<void> {
-    await this.#startContainer(address);
-    await this.node.world.sleepBetween(100, 1_000);
-    this.#reportRunning();
+    const { world } = this.node;
+    const sandbox = await this.#createSandbox(address);
+    const started = this.#startContainers(sandbox, true).then(async () => {
+      await world.sleepBetween(100, 1_000);
+      if (sandbox.isAttached) this.#reportRunning();
+    });
+    await (this.#waitsForFence ? Promise.race([started, world.sleep(START_PATIENCE_MS)]) : started);
   }
 
   /** Starts the app, and crashes the pod within a second. Unless `isListed`, the API server never learns the address. */
   async runBriefly(isListed: boolean): Promise<void> {
     const { world } = this.node;
-    await this.#startContainer();
+    const started = this.#startContainers(await this.#createSandbox(), isListed);
+    await (this.#waitsForFence ? Promise.race([started, world.sleep(START_PATIENCE_MS)]) : started);
     await world.sleepBetween(100, 700);
     if (isListed) this.#reportRunning();
     await world.sleepBetween(0, 300);
@@ -76,6 +108,7 @@ export class AppPod {
 
   /** Kills the app's process. The kubelet starts it again in the same namespace. */
   async restartApp(): Promise<void> {
+    if (this.isWaiting) return;
     this.#killApp();
     await this.node.world.sleepBetween(1_000, 3_000);
     this.#startApp();
@@ -127,25 +160,54 @@ export class AppPod {
     this.node.removePod(this);
   }
 
-  async #startContainer(wantedAddress?: string): Promise<void> {
+  async #createSandbox(wantedAddress?: string): Promise<Sandbox> {
     const { world } = this.node;
     await world.sleepBetween(100, 400);
     const address = wantedAddress ?? this.node.allocateAddress();
-    this.sandbox = new Sandbox(world.network, address);
+    const sandbox = new Sandbox(world.network, address, this.node);
+    this.sandbox = sandbox;
+    this.#sandboxMs = world.nowMs;
+    this.#sandboxes++;
     this.addresses.add(address);
     world.addressOwners.set(address, [...(world.addressOwners.get(address) ?? []), this]);
     this.node.addPod(this);
-    await world.sleepBetween(500, 1_500);
-    this.#startApp();
+    return sandbox;
+  }
+
+  /** Never settles if the pod is destroyed while it waits for its fence. */
+  async #startContainers(sandbox: Sandbox, isListed: boolean): Promise<void> {
+    await this.node.world.sleepBetween(500, 1_500);
+    if (this.#waitsForFence && sandbox.isAttached) await this.#awaitFence(sandbox, isListed);
+    if (sandbox.isAttached) this.#startApp();
+  }
+
+  async #awaitFence(sandbox: Sandbox, isListed: boolean): Promise<void> {
+    const { world } = this.node;
+    const process = new SimulatedProcess(world.scheduler, this.node, sandbox);
+    this.#process = process;
+    this.isWaiting = true;
+    if (isListed) this.#report('Pending', { running: {} });
+    await world.process.call(process, () => runAwaitContainer(sandbox.address, this.#sandboxes === 1));
+    process.kill();
+    await world.sleepBetween(200, 1_000);
+    this.isWaiting = false;
   }
 
   #markTerminating(): void {
+    this.isTerminating = true;
     this.node.world.api.patch(this.key, { metadata: { deletionTimestamp: new Date(Date.now()).toISOString() } });
   }
 
   #reportRunning(): void {
-    const conditions = [{ type: 'Ready', status: 'True' }];
-    this.node.world.api.patch(this.key, { status: { phase: 'Running', podIP: this.sandbox?.address, conditions } });
+    this.#report('Running', { terminated: { exitCode: 0 } });
+  }
+
+  /** `state` is that of the init container. */
+  #report(phase: 'Pending' | 'Running', state: object): void {
+    const conditions = [{ type: 'Ready', status: phase === 'Running' ? 'True' : 'False' }];
+    const initContainerStatuses = this.#waitsForFence ? [{ name: AWAIT_CONTAINER, state }] : undefined;
+    const status = { phase, podIP: this.sandbox?.address, conditions, initContainerStatuses };
+    if (this.exists) this.node.world.api.patch(this.key, { status });
   }
 
   #startApp(): void {
@@ -158,9 +220,32 @@ export class AppPod {
     const suffix = Math.floor(Math.random() * 16 ** 8)
       .toString(16)
       .padStart(8, '0');
+    const run = this.#recordRun(`${name}-${suffix}`, app);
+    const onMemberEvent: AppSettings['onMemberEvent'] = (event) => {
+      app.onMemberEvent(event);
+      for (const listener of node.world.tableListeners) listener(run, event);
+    };
     process.after(0, () => {
-      this.member = startApp(`${name}-${suffix}`, app, process, sandbox);
+      this.member = startApp(run.name, { ...app, onMemberEvent }, process, sandbox);
     });
+  }
+
+  #recordRun(name: string, { label }: AppSettings): AppRun {
+    const { world } = this.node;
+    const run = {
+      name,
+      appPod: this,
+      ring: this.spec.namespace,
+      pod: this.spec.name,
+      node: this.node.name,
+      label,
+      createdMs: this.#createdMs,
+      sandboxMs: this.#sandboxMs,
+      canWait: world.hasWebhook && !this.spec.hasLowMemoryLimit,
+      isFirstSandbox: this.#sandboxes === 1,
+    };
+    world.appRuns.set(name, run);
+    return run;
   }
 
   #killApp(): void {

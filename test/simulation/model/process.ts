@@ -12,6 +12,12 @@ export interface Machine {
   /** How far its wall clock is ahead of the true time. */
   clockOffsetMs: number;
   readonly disk: Disk;
+  /** Set while nothing passes between it and the other nodes. */
+  readonly isPartitioned?: boolean;
+}
+
+export function canReach(from: Machine | undefined, to: Machine | undefined): boolean {
+  return from === to || !(from?.isPartitioned || to?.isPartitioned);
 }
 
 export class SimulatedProcess {

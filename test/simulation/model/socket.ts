@@ -2,10 +2,11 @@
 
 import type { Socket } from 'node:net';
 import { Duplex } from 'node:stream';
-import type { SimulatedProcess } from './process.ts';
+import { canReach, type SimulatedProcess } from './process.ts';
 
 /** The same for every segment, so that they arrive in order. */
 const SEGMENT_MS = 0.5;
+const RETRANSMIT_MS = 1_000;
 
 export function systemError(code: string): Error {
   return Object.assign(new Error(code), { code });
@@ -20,6 +21,8 @@ export class MemorySocket extends Duplex {
   #peer: MemorySocket | undefined;
   #hasSentFin = false;
   #resets = false;
+  /** The segments that a partition has kept from the peer. */
+  readonly #unsent: ((peer: MemorySocket) => void)[] = [];
   #cancelTimeout: (() => void) | undefined;
 
   constructor(process: SimulatedProcess) {
@@ -109,8 +112,14 @@ export class MemorySocket extends Duplex {
   #send(arrive: (peer: MemorySocket) => void): void {
     const peer = this.#peer;
     if (peer === undefined) return;
-    peer.#process.after(SEGMENT_MS, () => {
-      if (!peer.destroyed) arrive(peer);
-    });
+    if (this.#unsent.push(arrive) === 1) this.#transmit(peer);
+  }
+
+  #transmit(peer: MemorySocket): void {
+    if (!canReach(this.#process.machine, peer.#process.machine)) {
+      if (!peer.destroyed) peer.#process.after(RETRANSMIT_MS, () => this.#transmit(peer));
+      return;
+    }
+    for (const arrive of this.#unsent.splice(0)) peer.#process.after(SEGMENT_MS, () => peer.destroyed || arrive(peer));
   }
 }

@@ -1,5 +1,6 @@
-/** A simulated cluster of two nodes, and the loop that runs it. */
+/** A simulated cluster, and the loop that runs it. */
 
+import type { TableEvent } from '../../../src/commands/demo/table.ts';
 import { fieldsOf } from '../../../src/inputs/kubernetes/fields.ts';
 import { ApiRoute } from './api-client.ts';
 import { ApiServer } from './api-server.ts';
@@ -9,7 +10,7 @@ import { GatewayPod, RELEASE } from './gateway.ts';
 import { replaceGlobals } from './globals.ts';
 import type { PodNetwork } from './network.ts';
 import { ClusterNode } from './node.ts';
-import type { AppPod } from './pod.ts';
+import type { AppPod, AppRun } from './pod.ts';
 import { SimulatedProcess } from './process.ts';
 import { Scheduler } from './scheduler.ts';
 
@@ -30,8 +31,8 @@ export class World {
   readonly api = new ApiServer();
   readonly apiRoute = new ApiRoute(this.api);
   readonly endpointController = new EndpointController(this.api, this.process);
-  readonly nodes = [new ClusterNode(this, 1), new ClusterNode(this, 2)];
-  readonly gateways = this.nodes.map((node) => new GatewayPod(node));
+  /** One for each node that is in service. */
+  gateways: readonly GatewayPod[] = [];
   /** Every pod of an app that has ever existed, by its UID. */
   readonly appPods = new Map<string, AppPod>();
   /** The pods of apps that have had each address, oldest first. */
@@ -41,6 +42,37 @@ export class World {
   values: object = {};
   /** Gateways that were installed without the Helm chart have no leader and no GossipRings. */
   hasChart = true;
+  /** Whether the webhook makes apps wait for their fences, as with `webhook.awaitGateway: auto`. */
+  hasWebhook = false;
+  /** Every start of an app, by the name of its member. */
+  readonly appRuns = new Map<string, AppRun>();
+  /** Called for each change of any app's member table. */
+  readonly tableListeners = new Set<(observer: AppRun, event: TableEvent) => void>();
+  #nodesAdded = 0;
+
+  constructor(nodes = 2) {
+    while (this.gateways.length < nodes) this.addNode();
+  }
+
+  get nodes(): readonly ClusterNode[] {
+    return this.gateways.map(({ node }) => node);
+  }
+
+  /** Whether every gateway can reach the API server. */
+  get isApiUp(): boolean {
+    return this.nodes.every((node) => this.apiRoute.reaches(node));
+  }
+
+  /** Returns the new node's gateway, which has no pod yet. */
+  addNode(): GatewayPod {
+    const gateway = new GatewayPod(new ClusterNode(this, ++this.#nodesAdded));
+    this.gateways = [...this.gateways, gateway];
+    return gateway;
+  }
+
+  removeNode(node: ClusterNode): void {
+    this.gateways = this.gateways.filter((gateway) => gateway.node !== node);
+  }
 
   /**
    * Runs `scene` on virtual time. That happens in one turn of the real event loop, so no other code ever sees the replaced globals, and the scene must not
@@ -94,13 +126,16 @@ export class World {
     this.lines.push({ atMs: this.nowMs, source, text });
   }
 
-  /** `which` is the number of a node, or `leader`. While no gateway holds the Lease, `leader` is that of node 1. */
+  /**
+   * `which` is the number of a node, or `leader`. If no node has that number, it counts the nodes that are in service.
+   * While no gateway holds the Lease, `leader` is the first one.
+   */
   gateway(which: string): GatewayPod {
     const lease = this.api.get({ resource: 'leases', namespace: RELEASE, name: RELEASE });
     const { holderIdentity } = fieldsOf(lease?.spec);
     const found = this.gateways.find(({ name, node }) =>
       which === 'leader' ? name === holderIdentity : `${node.number}` === which,
     );
-    return found ?? (this.gateways[0] as GatewayPod);
+    return found ?? (this.gateways[((Number(which) || 1) - 1) % this.gateways.length] as GatewayPod);
   }
 }

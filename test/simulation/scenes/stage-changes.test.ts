@@ -1,12 +1,12 @@
 /** How a ring reaches its target stage with the default timers, and how manual stage changes interact with that. */
 
 import t from 'tap';
-import { LEADER_LEASE_MS } from '../../src/inputs/kubernetes/election.ts';
-import { ROSTER_TTL_MS } from '../../src/modes/leader/follower.ts';
-import { matches } from '../matches.ts';
-import type { CommandResult, GatewayPod } from './model/gateway.ts';
-import type { Sandbox } from './model/sandbox.ts';
-import { Script } from './script.ts';
+import { LEADER_LEASE_MS } from '../../../src/inputs/kubernetes/election.ts';
+import { ROSTER_TTL_MS } from '../../../src/modes/leader/follower.ts';
+import { matches } from '../../matches.ts';
+import type { CommandResult, GatewayPod } from '../model/gateway.ts';
+import type { Sandbox } from '../model/sandbox.ts';
+import { Script } from '../script.ts';
 
 const ADMIN_PORT = 9746;
 /** Longer than `auto` needs to advance from `observe` to `accept`. */

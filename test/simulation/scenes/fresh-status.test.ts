@@ -1,17 +1,17 @@
 /** What `ringfence status` and the GossipRing say right after a ring has changed. */
 
 import t from 'tap';
-import { printFleet } from '../../src/commands/cli/status/fleet.ts';
-import { printStatus } from '../../src/commands/cli/status/status.ts';
-import type { Stage } from '../../src/core/policy/stage.ts';
-import { readPod } from '../../src/inputs/kubernetes/pod.ts';
-import { podDigestsOf } from '../../src/modes/leader/pod-digests.ts';
-import { gapsIn } from '../days/judge.ts';
-import { matches } from '../matches.ts';
-import { SimulatedProcess } from './model/process.ts';
-import { World } from './model/world.ts';
-import { SimulatedRing } from './ring.ts';
-import { StageModel } from './stage-model.ts';
+import { printFleet } from '../../../src/commands/cli/status/fleet.ts';
+import { printStatus } from '../../../src/commands/cli/status/status.ts';
+import type { Stage } from '../../../src/core/policy/stage.ts';
+import { readPod } from '../../../src/inputs/kubernetes/pod.ts';
+import { podDigestsOf } from '../../../src/modes/leader/pod-digests.ts';
+import { gapsIn } from '../../days/judge.ts';
+import { matches } from '../../matches.ts';
+import { SimulatedProcess } from '../model/process.ts';
+import { World } from '../model/world.ts';
+import { SimulatedRing } from '../ring.ts';
+import { StageModel } from '../stage-model.ts';
 
 const SECOND_MS = 1_000;
 

@@ -1,10 +1,10 @@
 /** A pod of the ring that sends a different cluster label is never reported as a member of another ring. */
 
 import t from 'tap';
-import type { AppSettings } from './model/app.ts';
-import type { ClusterNode } from './model/node.ts';
-import { AppPod } from './model/pod.ts';
-import { Script } from './script.ts';
+import type { AppSettings } from '../model/app.ts';
+import type { ClusterNode } from '../model/node.ts';
+import { AppPod } from '../model/pod.ts';
+import { Script } from '../script.ts';
 
 const NEW_LABEL = 'new-label';
 /** Longer than the warm-up, in which a fence raises no alarm because of the order of frames. */

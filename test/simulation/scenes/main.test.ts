@@ -1,11 +1,11 @@
 import { spawnSync } from 'node:child_process';
 import { join } from 'node:path';
 import t from 'tap';
-import { matches } from '../matches.ts';
-import { playScene } from './play.ts';
-import { readScene } from './scene.ts';
+import { matches } from '../../matches.ts';
+import { playScene } from '../play.ts';
+import { readScene } from '../scene.ts';
 
-const ROOT = join(import.meta.dirname, '..', '..');
+const ROOT = join(import.meta.dirname, '..', '..', '..');
 
 function simulate(...args: readonly string[]): { status: number | null; stdout: string } {
   const command = ['--import', './scripts/typescript.mjs', 'test/simulation/main.ts', ...args];
@@ -20,7 +20,7 @@ t.test('a seed replays exactly, in the same process and in another one', async (
   t.equal(await digestOf('monday'), first);
   const { status, stdout } = simulate('--seeds', 'monday', '--scene', text);
   t.equal(status, 0);
-  matches(t, stdout, new RegExp(`^ok seed monday: .* digest ${first}\n$`));
+  matches(t, stdout, new RegExp(`^ok seed monday: .* digest ${first}\n`));
 });
 
 t.test('a failing scene prints the command that replays it, up to the round that failed', async (t) => {
@@ -28,7 +28,7 @@ t.test('a failing scene prints the command that replays it, up to the round that
   t.equal(status, 1);
   matches(t, stdout, /^FAILED seed monday: .*\n {2}logs: STAGE: expected accept/);
   t.equal(
-    stdout.trimEnd().split('\n').at(-1),
+    stdout.split('\n').find((line) => line.includes('replay')),
     "  replay: npm run simulate -- --seeds monday --scene 'uninstall then expect logs accept'",
   );
 });

@@ -1,12 +1,12 @@
 /** What the GossipRing says when one node's kernel refuses the rules. test/netns/gateway-kernel.test.ts has the node's side. */
 
 import t from 'tap';
-import { eventsOf } from '../../src/modes/leader/events.ts';
-import type { RingStatus } from '../../src/modes/leader/status.ts';
-import { matches } from '../matches.ts';
-import { World } from './model/world.ts';
-import { SimulatedRing } from './ring.ts';
-import { StageModel } from './stage-model.ts';
+import { eventsOf } from '../../../src/modes/leader/events.ts';
+import type { RingStatus } from '../../../src/modes/leader/status.ts';
+import { matches } from '../../matches.ts';
+import { World } from '../model/world.ts';
+import { SimulatedRing } from '../ring.ts';
+import { StageModel } from '../stage-model.ts';
 
 const PROBLEM = 'the kernel lacks the module nft_tproxy: run `modprobe -a nft_tproxy` on the host';
 const MINUTE_MS = 60_000;

@@ -1,8 +1,8 @@
 /** A member's pod loses its Kubernetes labels. Each script fails if the ring declares a member dead. */
 import t from 'tap';
-import { DESELECTED_AFTER_MS } from '../../src/modes/gateway/departed-pods.ts';
-import type { AppPod } from './model/pod.ts';
-import { Script } from './script.ts';
+import { DESELECTED_AFTER_MS } from '../../../src/modes/gateway/departed-pods.ts';
+import type { AppPod } from '../model/pod.ts';
+import { Script } from '../script.ts';
 
 /** Longer than `admit.grace`, and than the time after which the cluster label alone no longer allows an address. */
 const LONG_MS = 180_000;

@@ -1,12 +1,12 @@
 /** The GossipRings are out of date while the API server is unreachable, so this test reads only the members' tables and the allowlists. */
 
 import t from 'tap';
-import { foreignersIn, gapsIn } from '../days/judge.ts';
-import { Cluster } from './cluster.ts';
-import { World } from './model/world.ts';
-import { perform } from './operations.ts';
-import { RoundState } from './round.ts';
-import { readScene, type SceneRound } from './scene.ts';
+import { foreignersIn, gapsIn } from '../../days/judge.ts';
+import { Cluster } from '../cluster.ts';
+import { World } from '../model/world.ts';
+import { perform } from '../operations.ts';
+import { RoundState } from '../round.ts';
+import { readScene, type SceneRound } from '../scene.ts';
 
 const SEEDS = (process.env['SEEDS'] ?? '1,2').split(',');
 /** By then, a ring's cluster label alone no longer allows an address. */

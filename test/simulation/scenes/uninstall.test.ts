@@ -1,13 +1,13 @@
 /** The uninstall hook and the emergency command, with real gateways. */
 
 import t from 'tap';
-import { gapsIn } from '../days/judge.ts';
-import { matches } from '../matches.ts';
-import { blockAdminPort, play, recommendedLabel, rollOut, SECOND_MS, waitForState } from './handover-kit.ts';
-import type { Host } from './model/network.ts';
-import type { World } from './model/world.ts';
-import type { SimulatedRing } from './ring.ts';
-import { finishRemovers, runHook } from './uninstall-hook.ts';
+import { gapsIn } from '../../days/judge.ts';
+import { matches } from '../../matches.ts';
+import { blockAdminPort, play, recommendedLabel, rollOut, SECOND_MS, waitForState } from '../handover-kit.ts';
+import type { Host } from '../model/network.ts';
+import type { World } from '../model/world.ts';
+import type { SimulatedRing } from '../ring.ts';
+import { finishRemovers, runHook } from '../uninstall-hook.ts';
 
 const READY = 'The fences are ready to be removed.';
 

@@ -1,12 +1,12 @@
 /** Pods that belong to a ring, but never open its gossip port (docs/design/idle-pods.md). */
 
 import t from 'tap';
-import type { Stage } from '../../src/core/policy/stage.ts';
-import { idlePodsOf } from '../days/layout.ts';
-import { matches } from '../matches.ts';
-import type { AppSettings } from './model/app.ts';
-import type { AppPod } from './model/pod.ts';
-import { Script } from './script.ts';
+import type { Stage } from '../../../src/core/policy/stage.ts';
+import { idlePodsOf } from '../../days/layout.ts';
+import { matches } from '../../matches.ts';
+import type { AppSettings } from '../model/app.ts';
+import type { AppPod } from '../model/pod.ts';
+import { Script } from '../script.ts';
 
 const [IDLE] = idlePodsOf('traces') as [number];
 

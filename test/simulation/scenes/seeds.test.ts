@@ -1,8 +1,8 @@
 /** Random scenes from fixed seeds. `npm run simulate` plays new ones. */
 import t from 'tap';
-import { drawScene } from './draw.ts';
-import { playScene } from './play.ts';
-import { printScene, readScene } from './scene.ts';
+import { drawScene } from '../draw.ts';
+import { playScene } from '../play.ts';
+import { printScene, readScene } from '../scene.ts';
 
 const SEEDS = ['monday', 'tuesday', 'wednesday', 'thursday', 'friday'];
 const OPERATIONS = 25;
@@ -17,7 +17,7 @@ for (const seed of SEEDS) {
 }
 
 t.test('a member at observe that has joined another ring comes back once someone follows the status', async (t) => {
-  const scene = readScene('lose-api, annotate-pod agents observe, force-delete agents 1 late knocking');
+  const scene = readScene('cluster 2 none, lose-api, annotate-pod agents observe, force-delete agents 1 late knocking');
   // About half of the seeds lead to that situation.
   let wasFollowed = false;
   for (let seed = 1; seed <= 12 && !wasFollowed; seed++) {

@@ -4,17 +4,17 @@
  */
 
 import t from 'tap';
-import { createDice, type Dice } from '../days/draw.ts';
-import { gapsIn } from '../days/judge.ts';
-import { Cluster } from './cluster.ts';
-import { CLUSTER_KINDS, drawOperation, LAG_KINDS, MEMBER_KINDS } from './draw.ts';
-import { recommendedLabel, removeFences, rollOut, SECOND_MS } from './handover-kit.ts';
-import { AppPod } from './model/pod.ts';
-import { World } from './model/world.ts';
-import { perform } from './operations.ts';
-import type { SimulatedRing } from './ring.ts';
-import { RoundState } from './round.ts';
-import { RINGS, STAGE_KINDS } from './scene.ts';
+import { createDice, type Dice } from '../../days/draw.ts';
+import { gapsIn } from '../../days/judge.ts';
+import { Cluster } from '../cluster.ts';
+import { CLUSTER_KINDS, drawOperation, LAG_KINDS, MEMBER_KINDS } from '../draw.ts';
+import { recommendedLabel, removeFences, rollOut, SECOND_MS } from '../handover-kit.ts';
+import { AppPod } from '../model/pod.ts';
+import { World } from '../model/world.ts';
+import { perform } from '../operations.ts';
+import type { SimulatedRing } from '../ring.ts';
+import { RoundState } from '../round.ts';
+import { RINGS, STAGE_KINDS } from '../scene.ts';
 
 const SEEDS = process.env['SEEDS']?.split(',') ?? ['1', '2', '3', '4', '5', '6', '7', '8'];
 /** The status cannot know of a peer before that peer's next join attempt, and the leader's next round. */

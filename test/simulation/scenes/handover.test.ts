@@ -1,11 +1,11 @@
 /** A ring goes from no cluster label to its own label and no Ringfence, by following its status. */
 
 import t from 'tap';
-import { gapsIn } from '../days/judge.ts';
-import { matches } from '../matches.ts';
-import { play, recommendedLabel, removeFences, rollOut, SECOND_MS, status, waitForState } from './handover-kit.ts';
-import type { World } from './model/world.ts';
-import type { SimulatedRing } from './ring.ts';
+import { gapsIn } from '../../days/judge.ts';
+import { matches } from '../../matches.ts';
+import { play, recommendedLabel, removeFences, rollOut, SECOND_MS, status, waitForState } from '../handover-kit.ts';
+import type { World } from '../model/world.ts';
+import type { SimulatedRing } from '../ring.ts';
 
 /** Crashes a member, and gives its address to a foreign member that tries to join the ring. */
 async function reuseAddress(world: World, ring: SimulatedRing, foreignLabel: string): Promise<void> {

@@ -1,13 +1,13 @@
 /** Label handovers that go wrong. The status must say so, and its advice must work. */
 
 import t from 'tap';
-import { gapsIn } from '../days/judge.ts';
-import { lacks, matches } from '../matches.ts';
-import { play, recommendedLabel, removeFences, rollOut, SECOND_MS, status, waitForState } from './handover-kit.ts';
-import { AppPod } from './model/pod.ts';
-import type { World } from './model/world.ts';
-import type { SimulatedRing } from './ring.ts';
-import { runHook } from './uninstall-hook.ts';
+import { gapsIn } from '../../days/judge.ts';
+import { lacks, matches } from '../../matches.ts';
+import { play, recommendedLabel, removeFences, rollOut, SECOND_MS, status, waitForState } from '../handover-kit.ts';
+import { AppPod } from '../model/pod.ts';
+import type { World } from '../model/world.ts';
+import type { SimulatedRing } from '../ring.ts';
+import { runHook } from '../uninstall-hook.ts';
 
 async function handOver(world: World, ring: SimulatedRing): Promise<string> {
   const label = recommendedLabel(ring);

@@ -1,0 +1,33 @@
+/** The real decision of the webhook, and the real command of the init container that it adds. */
+
+import { awaitFences } from '../../../src/commands/cli/await.ts';
+import { fieldsOf } from '../../../src/inputs/kubernetes/fields.ts';
+import { readRingObject } from '../../../src/inputs/kubernetes/gossip-ring.ts';
+import { type Pod, readAnnotations, readPod } from '../../../src/inputs/kubernetes/pod.ts';
+import { withAwaitContainer } from '../../../src/modes/webhook/await-container.ts';
+import { awaitGatewayPatch } from '../../../src/modes/webhook/await-gateway.ts';
+import { WAIT_MAX_MS } from '../../days/limits.ts';
+import type { ApiObject } from './api-server.ts';
+import { ADMIN_PORT, configOf } from './gateway.ts';
+import type { World } from './world.ts';
+
+const CONTAINER = { image: 'ringfence:test', awaitTimeout: `${WAIT_MAX_MS.first}ms` };
+
+/** Returns the pod with the init container, or `object` itself if the pod does not wait. */
+export function admitPod({ api, values, hasWebhook }: World, object: ApiObject): ApiObject {
+  if (!hasWebhook) return object;
+  const summary = readPod({ ...object, metadata: { ...object.metadata, uid: 'new' } }) as Pod;
+  const name = summary.namespace;
+  const { annotations } = fieldsOf(api.get({ resource: 'namespaces', name })?.metadata);
+  const namespace = { uid: name, name, labels: {}, annotations: readAnnotations(annotations) };
+  const gossipRings = api.list('gossiprings').flatMap((one) => readRingObject(one) ?? []);
+  const policy = { ...CONTAINER, gateway: configOf(values).gateway, imagePullSecrets: [] };
+  const patch = awaitGatewayPatch({ object, summary }, { mode: 'auto', namespace, gossipRings }, policy);
+  return patch.length === 0 ? object : (withAwaitContainer(object, CONTAINER) as ApiObject);
+}
+
+/** Call it in a process of the pod at `address`. As in the container's script, a timeout is no failure. */
+export async function runAwaitContainer(address: string, isFirstStart: boolean): Promise<void> {
+  const timeout = `${isFirstStart ? WAIT_MAX_MS.first : WAIT_MAX_MS.later}ms`;
+  await awaitFences({ admin: `http://${address}:${ADMIN_PORT}`, timeout }).catch(() => {});
+}
