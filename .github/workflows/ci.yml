@@ -15,8 +15,13 @@ concurrency:
 
 jobs:
   test:
+    strategy:
+      fail-fast: false
+      matrix:
+        # A hosted runner has cgroup v2, so the kubernetes part skips the tests on real nodes, and says so.
+        part: [node20, quick, simulation, system, kubernetes]
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 90
     # .ci/run needs root on Debian, and makes network namespaces. It begins on the oldest supported Node.js, and installs the recommended one itself.
     container:
       image: node:20-bookworm
@@ -46,4 +51,4 @@ jobs:
             echo "$pid" > job/cgroup.procs || [ ! -e "/proc/$pid" ]
           done
           echo +memory > cgroup.subtree_control
-      - run: .ci/run
+      - run: .ci/run ${{ matrix.part }}

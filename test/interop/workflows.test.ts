@@ -15,7 +15,8 @@ interface Workflow {
 
 const FOLDER = '.github/workflows';
 const COMMANDS: Readonly<Record<string, string>> = {
-  'ci.yml': '.ci/run',
+  // biome-ignore lint/suspicious/noTemplateCurlyInString: it is an expression of GitHub Actions
+  'ci.yml': '.ci/run ${{ matrix.part }}',
   'nightly.yml': '.ci/run long',
   'release.yml': 'npm run release',
 };
@@ -45,4 +46,9 @@ t.test('each runs its command, may only read, and names actions by their commits
     for (const job of Object.values(jobs)) t.strictSame(job.permissions ?? permissions, { contents: 'read' });
     for (const action of steps.flatMap(({ uses }) => uses ?? [])) matches(t, action, /@[0-9a-f]{40}$/, action);
   }
+});
+
+t.test('the parallel jobs cover every part of .ci/run', async (t) => {
+  const parts = [...readFileSync('.ci/run', 'utf8').matchAll(/^if runs (\w+);/gm)].map(([, part]) => part);
+  t.strictSame(parse(readFileSync(join(FOLDER, 'ci.yml'), 'utf8')).jobs.test.strategy.matrix.part, parts);
 });
