@@ -169,6 +169,10 @@ export function composeIdentity(parts: Parts, adoption: AdoptionParts): FenceIde
     clock,
     round,
     isLabelled: () => labelMode() === 'own',
+    hasUnreadyPod(address) {
+      const pod = parts.env.podAt?.(address);
+      return pod !== undefined && pod.isReady !== true;
+    },
     evidence() {
       const situation = evidence.situation();
       return knowsMembers(situation) ? situation.evidence : [];

@@ -50,6 +50,8 @@ export interface MissingMembersOptions {
    */
   evidence(): readonly Evidence[];
   mayPing(address: string): boolean;
+  /** Whether the API server lists a pod at the address, and that pod is not ready. */
+  hasUnreadyPod?(address: string): boolean;
   /** Whether the pings carry the ring's label. */
   isLabelled(): boolean;
   /**
@@ -76,7 +78,7 @@ interface Watched {
 }
 
 export function watchMissingMembers(options: MissingMembersOptions): MissingMembers {
-  const { clock, evidence, mayPing, isLabelled, round } = options;
+  const { clock, evidence, mayPing, hasUnreadyPod, isLabelled, round } = options;
   let watched = new Map<string, Watched>();
   let isPolling = false;
 
@@ -84,9 +86,10 @@ export function watchMissingMembers(options: MissingMembersOptions): MissingMemb
     const nowMs = clock.now();
     // DNS may list a member's address for up to DNS_AGE_MS after the member has gone, and another pod may get the
     // address meanwhile. So for that long, put the old member's name in the ping. Any other member at the address then
-    // ignores the ping.
-    const mayBeRecycled = nowMs - entry.missingSinceMs < DNS_AGE_MS && guardedMember(row) === undefined;
+    // ignores the ping. The pods of a failed node stay listed for minutes, but they are not ready.
     const { address } = row;
+    const mayLinger = row.name !== undefined && hasUnreadyPod?.(address) === true;
+    const mayBeRecycled = (nowMs - entry.missingSinceMs < DNS_AGE_MS || mayLinger) && guardedMember(row) === undefined;
     // The last member at the address is gone, and its successor may use another port.
     const port = row.listedPort ?? row.port;
     // Skip the ping if it would carry neither a name nor a label. The address may have been reassigned, and its new

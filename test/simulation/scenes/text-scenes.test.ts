@@ -94,6 +94,9 @@ const SCENES: Readonly<Record<string, string>> = {
     scale traces 1;
     kill traces 0 process then wait 600;
     roll traces`,
+  "a foreign member at the address of a failed node's pod is not reported as the other half of a split": `
+    stage agents observe spec;
+    lose-node 1 quiet`,
   'a slow moment raises no finding': `
     stall logs 1 app, stall agents 0 network`,
 };
