@@ -125,7 +125,7 @@ t.test('the fences are removable only if nothing needs them', async (t) => {
 });
 
 t.test("a chart's default label may exist in another cluster, so a unique one is offered", async (t) => {
-  const change = { label: /^tempo\.prod-/, text: /^If one does/ };
+  const change = { label: /^tempo\.prod-/, text: /^If a ring in another cluster/ };
   matches(t, decide([member('a', RING)]), { state: 'removable', summary: /cannot see other clusters/, change });
   lacks(t, decide([DONE]).summary, /other clusters/);
   t.equal(decide([DONE]).change, undefined);
