@@ -52,5 +52,5 @@ function mentionOf(file: string): RegExp {
   const segment = (names: readonly string[]) => `['"\`/](${anyOf(names)})['"\`/]`;
   if (top === 'src') return RegExp(`${segment([...BUILT_PROGRAM, basename(file)])}|'src'`);
   if (top !== 'test') return RegExp(segment([top, basename(file)]));
-  return RegExp(`${segment(file.endsWith('.ts') ? [basename(file)] : rest)}|'test'`);
+  return RegExp(`${segment(file.endsWith('.ts') ? [basename(file)] : rest)}|readdirSync\\('test'`);
 }

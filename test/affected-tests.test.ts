@@ -8,6 +8,8 @@ const SOURCES: Readonly<Record<string, string>> = {
   'test/c.test.ts': "await import('../src/c.ts');",
   'test/program.ts': "export const PROGRAM = join(ROOT, 'dist', 'main.js');",
   'test/cli.test.ts': "import { PROGRAM } from './program.ts';",
+  'test/layout.test.ts': "readdirSync('test');",
+  'test/named.test.ts': "listen({ name: 'test' });",
   'test/manual.test.ts': "readdirSync('docs');",
   'test/golden.test.ts': 'readFileSync(`test/fixtures/vectors/one.json`);',
 };
@@ -23,10 +25,10 @@ t.test('a source file affects the tests that load it, and those that run the bui
 });
 
 t.test('any other file affects the tests that import or name it', async (t) => {
-  t.strictSame(affectedBy('test/program.ts'), ['cli']);
-  t.strictSame(affectedBy('test/c.test.ts'), ['c']);
+  t.strictSame(affectedBy('test/program.ts'), ['cli', 'layout']);
+  t.strictSame(affectedBy('test/c.test.ts'), ['c', 'layout']);
   t.strictSame(affectedBy('docs/guide.md'), ['manual']);
-  t.strictSame(affectedBy('test/fixtures/vectors/two.json'), ['golden']);
+  t.strictSame(affectedBy('test/fixtures/vectors/two.json'), ['layout', 'golden']);
   t.strictSame(affectedBy(), []);
 });
 

@@ -1,6 +1,7 @@
 import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import t from 'tap';
-import { type Fault, type Harm, type HarmKind, judgeHarms, type Member } from './harms.ts';
+import { type Fault, type Harm, type HarmKind, judgeHarms, type Member, mustEnd } from './harms.ts';
 import { LIMITS } from './limits.ts';
 
 const SECOND_MS = 1_000;
@@ -22,6 +23,7 @@ function harm(kind: HarmKind, one: Member, observer: Member, fromS = 110, untilS
     member: one,
     observer,
     ringMembers: [A, B, C],
+    haveMet: true,
     fromMs: fromS * SECOND_MS,
     untilMs: untilS * SECOND_MS,
   };
@@ -55,6 +57,13 @@ t.test('a network fault excuses only the member that it touches, and only for a 
   t.notOk(isExcused(harm('declared_dead', A, B, 99), block));
   t.ok(isExcused(harm('outside', B, A, 110, 180), block));
   t.notOk(isExcused(harm('outside', B, A, 110, 181), block));
+});
+
+t.test('a partition excuses only the deaths across it', async (t) => {
+  const partition = fault('network', { node: A.node });
+  t.ok(isExcused(harm('declared_dead', B, A, 122), partition));
+  t.notOk(isExcused(harm('declared_dead', B, A, 150), partition));
+  t.notOk(isExcused(harm('declared_dead', B, C), partition));
 });
 
 t.test('the twin excuses only the loss of the same member at about the same time', async (t) => {
@@ -104,6 +113,51 @@ t.test('at enforce, a reused address excuses no foreign member', async (t) => {
     t.ok(isExcused(merge, ...faults, fault('below_enforce')));
     t.ok(isExcused(merge, fault('open')));
   }
+});
+
+t.test('only a power cut or observe excuses a foreign hash ring instance that stays', async (t) => {
+  const leftover = harm('leftover', HEIR, A);
+  t.notOk(isExcused(leftover, fault('gateway_down'), fault('address_reused'), fault('below_enforce')));
+  t.ok(isExcused(leftover, fault('power_cut', { node: 'node4' })));
+  t.ok(isExcused(leftover, fault('open')));
+  t.notOk(isExcused(harm('foreign', HEIR, A), fault('power_cut')));
+});
+
+t.test('a simultaneous start excuses only members that have never met', async (t) => {
+  const gap = harm('outside', A, B);
+  t.ok(isExcused({ ...gap, haveMet: false }, fault('joint_start', { ring: 'logs' })));
+  t.notOk(isExcused({ ...gap, haveMet: false }, fault('joint_start', { ring: 'agents' })));
+  t.notOk(isExcused(gap, fault('joint_start', { ring: 'logs' })));
+});
+
+t.test('a harm may last only while its cause does, and only if no fix can end it', async (t) => {
+  const NEVER = Number.POSITIVE_INFINITY;
+  const newcomer = member('logs-4', { sandboxMs: 105 * SECOND_MS, canWait: false });
+  const gap = harm('outside', newcomer, A, 110, NEVER);
+  const mayLast = (...faults: readonly Fault[]) => mustEnd('logs', [gap], faults).length === 0;
+  t.strictSame(mustEnd('logs', [gap], []), ['LOST: logs-1 lacked logs-4 at the end of the round']);
+  t.strictSame(mustEnd('agents', [gap], []), []);
+  t.ok(mayLast(fault('gateway_down', { node: A.node }, NEVER)));
+  t.notOk(mayLast(fault('gateway_down', { node: A.node })), 'the gateway is back');
+  const unfenced = fault('gateway_down', { node: newcomer.node }, NEVER);
+  t.notOk(mayLast(unfenced), 'a lower stage lets the member in');
+  t.ok(mayLast(unfenced, fault('address_reused', {}, NEVER)), 'that could merge two rings');
+  for (const kind of ['tls', 'stages_apart'] as const) t.notOk(mayLast(fault(kind, {}, NEVER)), kind);
+  const inTwin = (pod: string) => harm('outside', member(pod), member('twin-logs-1'), 110, NEVER);
+  t.equal(mustEnd('logs', [gap, inTwin('twin-logs-4')], []).length, 0);
+  t.equal(mustEnd('logs', [gap, inTwin('twin-logs-2')], []).length, 1);
+});
+
+t.test("the manual's list of limits has the same rows", async (t) => {
+  const [, section = ''] = readFileSync('docs/design/evidence.md', 'utf8').split(/## Known limits|## False verdicts/);
+  const listed = [...section.matchAll(/^- \[(.)(.*)\]\((.*)\)$/gm)].map(([, first = '', rest, link = '']) => [
+    `${first.toLowerCase()}${rest}`,
+    join('docs/design', link),
+  ]);
+  t.strictSame(
+    listed,
+    LIMITS.flatMap(({ name, page }) => (page === undefined ? [] : [[name, page]])),
+  );
 });
 
 t.test('every row names a section of the manual, unless the harm also happens without fences', async (t) => {

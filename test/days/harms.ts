@@ -1,5 +1,6 @@
 /** Decides which harms a documented limit excuses. It knows the injected faults, and nothing that Ringfence did or said. Pure. */
 
+import { groups } from '../../src/base/process/group-by.ts';
 import { LIMITS, type Limit, oursIn } from './limits.ts';
 
 /** A member that another one has lacked for this long counts as outside its ring. */
@@ -28,7 +29,8 @@ export interface Member {
   readonly isFirstSandbox: boolean;
 }
 
-export type HarmKind = 'declared_dead' | 'outside' | 'foreign' | 'leaked';
+/** A `leftover` is a foreign hash ring instance whose heartbeats have ended. */
+export type HarmKind = 'declared_dead' | 'outside' | 'foreign' | 'leftover' | 'leaked';
 
 /** What the table of `observer` wrongly says about `member`. */
 export interface Harm extends Period {
@@ -37,6 +39,8 @@ export interface Harm extends Period {
   readonly observer: Member;
   /** The members of the judged ring that ran when the harm began. */
   readonly ringMembers: readonly Member[];
+  /** Whether `observer` has ever listed `member`. */
+  readonly haveMet: boolean;
 }
 
 /**
@@ -47,6 +51,8 @@ export interface Harm extends Period {
  * - `address_reused`: another ring's pod has got the address of a member.
  * - `open`, `below_enforce`: someone has asked for `observe`, or for any stage below `enforce`.
  * - `stages_apart`: someone has forced these fences two stages away from the others.
+ * - `tls`: the apps use TLS, and the fences have no certificates.
+ * - `joint_start`: all members have started at once, so DNS may not have listed their peers yet.
  */
 export type FaultKind =
   | 'gateway_down'
@@ -56,7 +62,10 @@ export type FaultKind =
   | 'address_reused'
   | 'open'
   | 'below_enforce'
-  | 'stages_apart';
+  | 'stages_apart'
+  | 'power_cut'
+  | 'tls'
+  | 'joint_start';
 
 /** It touches the members that match all of `ring`, `node` and `pod` that it has. */
 export interface Fault extends Period {
@@ -74,19 +83,31 @@ export interface HarmJudgement {
 }
 
 /** `harms` includes those of the twins. */
-export function judgeHarms(harms: readonly Harm[], injected: readonly Fault[]): HarmJudgement {
+export function judgeHarms(harms: readonly Harm[], injected: readonly Fault[], limits = LIMITS): HarmJudgement {
   const ofTwins = harms.filter((harm) => oursIn(harm).ring.startsWith('twin-'));
   const faults: string[] = [];
   const excused: string[] = [];
   for (const harm of harms.filter((one) => !ofTwins.includes(one))) {
-    const excuses = LIMITS.filter(({ kinds }) => kinds.includes(harm.kind)).flatMap((limit) =>
-      limit.periods(harm, { faults: injected, ofTwins }).map((period) => ({ ...period, limit })),
-    );
+    const excuses = limits
+      .filter(({ kinds }) => kinds.includes(harm.kind))
+      .flatMap((limit) => limit.periods(harm, { faults: injected, ofTwins }).map((period) => ({ ...period, limit })));
     const verdict = coverOf(harm, excuses);
     if ('limit' in verdict) excused.push(verdict.limit.name);
     else faults.push(describe(harm, verdict.uncoveredMs));
   }
   return { faults, excused };
+}
+
+/** Returns the faults for the ring's present harms that have to end. The others may last, because their causes do. */
+export function mustEnd(ring: string, present: readonly Harm[], injected: readonly Fault[]): readonly string[] {
+  const harms = present.filter((harm) => [ring, `twin-${ring}`].includes(oursIn(harm).ring));
+  const lasting = LIMITS.filter(({ mayLast }) => mayLast);
+  return judgeHarms(harms, injected, lasting).faults.map((fault) => fault.slice(`${ring}: `.length));
+}
+
+/** One line of output for each limit. */
+export function countByLimit(excused: readonly string[]): readonly string[] {
+  return groups(excused, (name) => name).map((same) => `  excused ${same.length}: ${same[0]}`);
 }
 
 /** Returns the limit that excuses the harm's start, unless some part of the harm has no excuse. */
@@ -109,9 +130,11 @@ function describe(harm: Harm, uncoveredMs: number): string {
     declared_dead: `LOST: ${observer.pod} declared ${member.pod} dead`,
     outside: `LOST: ${observer.pod} lacked ${member.pod}`,
     foreign: `FOREIGN: ${observer.pod} listed ${member.pod}`,
+    leftover: `FOREIGN: ${observer.pod} kept the hash ring instance of ${member.pod}`,
     leaked: `FOREIGN: the foreign member ${observer.pod} learned of ${member.pod}`,
   }[kind];
   const seconds = (ms: number) => `${(ms / 1_000).toFixed(1)} s`;
+  if (untilMs === Number.POSITIVE_INFINITY) return `${oursIn(harm).ring}: ${what} at the end of the round`;
   const when = untilMs > fromMs ? `from ${seconds(fromMs)} to ${seconds(untilMs)}` : `at ${seconds(fromMs)}`;
   const rest = uncoveredMs > fromMs ? `, which is excused only until ${seconds(uncoveredMs)}` : '';
   return `${oursIn(harm).ring}: ${what} ${when}${rest}`;

@@ -1,6 +1,6 @@
-/** What must hold of a fenced ring beside its twin, by the members' own tables. Pure. */
+/** Whether a ring has settled, and whether its status agrees with the members' own tables. harms.ts judges the members. Pure. */
 import type { RingStatus } from '../../src/modes/leader/status.ts';
-import { changesMembers, type Kind, type RingName, type Round } from './draw.ts';
+import type { Fault, FaultKind } from './harms.ts';
 
 /** What one member knows. */
 export interface Table {
@@ -24,8 +24,6 @@ export interface Side {
   readonly idle: readonly string[];
   /** The pods whose init container is waiting for a fence. */
   readonly waiting?: readonly string[];
-  /** The members that still run, and that another one has declared dead in this round, once for each time. */
-  readonly givenUp: readonly string[];
 }
 
 export interface Sight {
@@ -42,75 +40,34 @@ export interface Sight {
 }
 
 export interface Circumstances {
-  readonly ring: RingName;
-  readonly round: Round;
+  /** The injected faults that have not ended. */
+  readonly injected: readonly Fault[];
+  /** The result of `mustEnd`. */
+  readonly harms: readonly string[];
   /** Whether what lasts for the round, such as a missing image, has been taken back. */
   readonly isUndone: boolean;
-  /** Whether the ring began this round at `observe`, or was sent there. */
-  readonly wasOpen: boolean;
-  readonly hasTls: boolean;
   /** Whether the gateways lack the ring's present key. */
   readonly lacksKey: boolean;
 }
 
-/** What is not counted as a fault. A run says how often it met each. */
-export const EXCEPTIONS = {
-  powerCut: 'what a power cut leaves behind',
-  neverMet: 'members that never met',
-  beforeFence: 'serf remembers whom a pod met before its fence',
-  briefLoss: 'a member was given up and came back, within a named limit',
-  newBesideHold: 'a new member is cut off until the gateway of the others starts',
-  twinBroken: 'the twin is not whole either',
-} as const;
-
 export interface Judgement {
   /** Each begins with the promise that is broken: LOST, FOREIGN or VERDICT. */
   readonly faults: readonly string[];
-  readonly exceptions: readonly string[];
   readonly isWhole: boolean;
-  /** The ring has lost a member beside a whole twin, and does not say "cut off". */
+  /** The ring has lost a member that must return, and does not say "cut off". */
   readonly isLossUntold: boolean;
   /** The loss is an allowed one, the ring says "cut off", and it is not for `auto` to end it. */
   readonly needsRemedy: boolean;
 }
 
-const GATEWAY_AWAY: readonly Kind[] = ['lose-gateway', 'lose-image', 'lose-api', 'cut-power'];
-
 export function judge(sight: Sight, circumstances: Circumstances): Judgement {
-  const { fenced, twin, status, freshFromS } = sight;
-  const { isUndone, hasTls, wasOpen } = circumstances;
-  const has = (...kinds: readonly Kind[]) => happened(circumstances, kinds);
-  const faults: string[] = [];
-  const exceptions: string[] = [];
-  const gaps = gapsIn(fenced, freshFromS);
+  const { fenced, status, freshFromS } = sight;
+  const faults = [...circumstances.harms];
   const isCutOff = status?.verdict === 'CutOff';
-  const isTwinWhole = gapsIn(twin, freshFromS).length === 0;
-  // The remedy is to start the gateway, which the round's end does. The ring must be whole after that.
-  const awaitsGateway =
-    isCutOff &&
-    has('lose-image') &&
-    hasNewPods(circumstances) &&
-    !isUndone &&
-    /is down, and the kernel fallback/.test(readyOf(status)?.message ?? '');
-
-  if (gaps.length > 0) {
-    if (!isTwinWhole) exceptions.push(EXCEPTIONS.twinBroken);
-    else if (awaitsGateway) exceptions.push(EXCEPTIONS.newBesideHold);
-    else if (has('restart') && !isCutOff && haveNeverMet(fenced)) exceptions.push(EXCEPTIONS.neverMet);
-    else faults.push(`LOST: ${gaps.join('; ')}`);
-  }
-
   const { living, remains } = foreignersIn(fenced, freshFromS);
-  const lacksFence = has('lose-image') && hasNewPods(circumstances) && !isUndone;
-  if (living.length + remains.length > 0 && !wasOpen && !lacksFence) {
-    const isSerf = fenced.tables.every(({ heartbeats }) => heartbeats === undefined);
-    if (living.length === 0 && has('cut-power')) exceptions.push(EXCEPTIONS.powerCut);
-    else if (living.length === 0 && isSerf && has(...GATEWAY_AWAY) && hasNewPods(circumstances))
-      exceptions.push(EXCEPTIONS.beforeFence);
-    else faults.push(`FOREIGN: the ring has ${[...living, ...remains].join(', ')}`);
-  }
 
-  if (status?.stage === 'observe' && !wasOpen) faults.push('FOREIGN: the ring is open, and nobody has opened it');
+  if (status?.stage === 'observe' && !has(circumstances, 'open'))
+    faults.push('FOREIGN: the ring is at observe, and nobody has asked for that');
 
   faults.push(...idleFaultsIn(sight, circumstances));
 
@@ -130,37 +87,14 @@ export function judge(sight: Sight, circumstances: Circumstances): Judgement {
   const isAuto = status?.configured?.stage === 'auto' && status.heldAt === undefined;
   // It stops at accept, which does not help where the fences replace the app's own label.
   const stepsDown = isAuto && remedyIn(ready?.message ?? '')?.command?.[1] !== 'observe';
-  const isAllowed = hasTls || (!isUndone && (has('lower') || (has('lose-image') && !stepsDown)));
+  const needsHelp = has(circumstances, 'stages_apart') || (has(circumstances, 'gateway_down') && !stepsDown);
+  const isAllowed = has(circumstances, 'tls') || (needsHelp && !circumstances.isUndone);
   return {
     faults,
-    exceptions,
-    isWhole: gaps.length === 0,
+    isWhole: gapsIn(fenced, freshFromS).length === 0,
     isLossUntold: isLost && !isCutOff,
     needsRemedy: isLost && isCutOff && isAllowed,
   };
-}
-
-/** A ring that is whole again may have lost a member on the way. Waiting does not change that, so it is judged once, at the round's end. */
-export function judgeGivenUp(
-  { fenced, twin }: Sight,
-  circumstances: Circumstances,
-): Pick<Judgement, 'faults' | 'exceptions'> {
-  if (fenced.givenUp.length === 0 || twin.givenUp.length > 0) return { faults: [], exceptions: [] };
-  // After a power cut, the node's members start at new addresses, so they are new to the kernel fallback too.
-  const restartsDuringOutage = happened(circumstances, ['cut-power']) && happened(circumstances, ['lose-gateway']);
-  // The kernel fallback does not know a member that starts while a fence is down, and fences that are forced two stages
-  // apart cut each other off.
-  const isNamedLimit =
-    circumstances.hasTls ||
-    restartsDuringOutage ||
-    (happened(circumstances, GATEWAY_AWAY) && hasNewPods(circumstances)) ||
-    circumstances.round.some(
-      ({ kind, ring, words }) =>
-        kind === 'lower' && ring === circumstances.ring && words[0] !== 'label' && words[1] !== 'fleet',
-    );
-  return isNamedLimit
-    ? { faults: [], exceptions: [EXCEPTIONS.briefLoss] }
-    : { faults: [`LOST: ${[...new Set(fenced.givenUp)].join(', ')} ran, and was declared dead`], exceptions: [] };
 }
 
 /** Findings that say that a pod should be in the ring. */
@@ -168,8 +102,7 @@ const MISSING_MEMBER_CODES = ['cut_off', 'split', 'never_met', 'members_missing'
 
 /** An idle pod is in no table, and the ring does not miss it. Only the pod's own fence can confirm that, if it runs and is near the ring's stage. */
 function idleFaultsIn({ fenced, status }: Sight, circumstances: Circumstances): readonly string[] {
-  const isUnconfirmed =
-    happened(circumstances, ['lower']) || (happened(circumstances, ['lose-image']) && !circumstances.isUndone);
+  const isUnconfirmed = has(circumstances, 'stages_apart') || has(circumstances, 'gateway_down');
   const findings = isUnconfirmed ? [] : (status?.allFindings ?? []);
   return fenced.idle.flatMap((pod) => {
     if (fenced.tables.some(({ alive }) => alive.some((name) => name.startsWith(`${pod}-`))))
@@ -180,9 +113,8 @@ function idleFaultsIn({ fenced, status }: Sight, circumstances: Circumstances): 
 }
 
 function fittingVerdicts({ fenced, freshFromS }: Sight, circumstances: Circumstances): readonly string[] {
-  const { hasTls, lacksKey, isUndone } = circumstances;
-  const isBlind =
-    hasTls || lacksKey || fenced.tables.length === 1 || (happened(circumstances, ['lose-image']) && !isUndone);
+  const isUnreadable = has(circumstances, 'tls') || circumstances.lacksKey;
+  const isBlind = isUnreadable || fenced.tables.length === 1 || has(circumstances, 'gateway_down');
   const { living, remains } = foreignersIn(fenced, freshFromS);
   const dead = deadInstancesIn(fenced, freshFromS).length > 0 ? ['DeadInstance'] : [];
   const hasGaps = gapsIn(fenced, freshFromS).length > 0;
@@ -194,11 +126,7 @@ function fittingVerdicts({ fenced, freshFromS }: Sight, circumstances: Circumsta
   return ['Isolated', 'NoMergeSeen', ...dead, ...(isBlind || remains.length > 0 ? ['Unsure'] : [])];
 }
 
-const happened = ({ round, ring }: Circumstances, kinds: readonly Kind[]): boolean =>
-  round.some((one) => kinds.includes(one.kind) && (one.ring ?? ring) === ring);
-
-const hasNewPods = ({ round, ring }: Circumstances): boolean =>
-  round.some((one) => one.ring === ring && changesMembers(one) && one.kind !== 'rotate-key');
+const has = ({ injected }: Circumstances, kind: FaultKind): boolean => injected.some((one) => one.kind === kind);
 
 export const readyOf = (status: Sight['status']) => status?.conditions.find(({ type }) => type === 'Ready');
 
@@ -237,16 +165,6 @@ const NEVER_CAUSED = [
 export function falseAlarmsIn({ status }: Sight): readonly string[] {
   const alarms = (status?.allFindings ?? []).filter(({ code }) => NEVER_CAUSED.includes(code));
   return alarms.map(({ text }) => `VERDICT: a false alarm: ${text}`);
-}
-
-/** Whether no member has a trace of those that it lacks. */
-function haveNeverMet({ tables }: Side): boolean {
-  const hasTrace = ({ gone, heartbeats = {} }: Table, other: Table) =>
-    gone.includes(other.name) || other.pod in heartbeats;
-  const apart = tables.flatMap((one) =>
-    tables.filter(({ name }) => !one.alive.includes(name)).map((other) => hasTrace(one, other)),
-  );
-  return apart.length > 0 && !apart.includes(true);
 }
 
 /** `remains` are serf's failed members, and dskit's instances whose heartbeats no longer arrive. */

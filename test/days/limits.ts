@@ -8,6 +8,8 @@ export const WAIT_MAX_MS = { first: 600_000, later: 60_000 };
 const RECOVERY_MS = 60_000;
 /** A gateway needs up to this long to fence a new pod, and to tell the kernel about a new member. */
 const FENCING_MS = 5_000;
+/** How long memberlist suspects a member of a small ring, if no other member confirms it. */
+const SUSPICION_MAX_MS = 24_000;
 /** How far apart the same harm may be in a ring and its twin. */
 const SAME_TIME_MS = 30_000;
 
@@ -21,6 +23,8 @@ export interface Limit {
   /** Where the manual states it. Undefined if the harm also happens without Ringfence. */
   readonly page: string | undefined;
   readonly kinds: readonly HarmKind[];
+  /** Whether the harm may last as long as its cause. If not, `auto` or the fix that the status suggests must end it. */
+  readonly mayLast: boolean;
   periods(harm: Harm, facts: Facts): readonly Period[];
 }
 
@@ -33,16 +37,29 @@ export const LIMITS: readonly Limit[] = [
     name: "the network drops a member's gossip",
     page: undefined,
     kinds: LOSSES,
+    mayLast: true,
     periods(harm, { faults }) {
-      // If such a member declares a healthy one dead, the next row applies.
+      // If such a member declares a healthy one dead, the next two rows apply.
       const isDeath = harm.kind === 'declared_dead';
       return (isDeath ? touching(harm.member, faults, 'network') : ofEither(harm, faults, 'network')).map(withRecovery);
     },
   },
   {
+    name: 'a member on a partitioned node declares one on the other side dead',
+    page: undefined,
+    kinds: ['declared_dead'],
+    mayLast: false,
+    // Its suspicions can time out just after the partition has ended, so the twin may escape by chance.
+    periods: ({ member, observer }, { faults }) =>
+      touching(observer, faults, 'network')
+        .filter(({ node }) => node !== undefined && node !== member.node)
+        .map(({ fromMs, untilMs }) => ({ fromMs, untilMs: untilMs + SUSPICION_MAX_MS })),
+  },
+  {
     name: 'a member whose gossip is dropped declares a peer dead, as its twin does during the same fault',
     page: undefined,
     kinds: ['declared_dead'],
+    mayLast: false,
     periods(harm, { faults, ofTwins }) {
       // Each push/pull that gets through revives the peer, so the deaths recur at random times.
       const same = ofTwins.filter((one) => isTwinOf(one, harm) && one.observer.pod === `twin-${harm.observer.pod}`);
@@ -53,19 +70,22 @@ export const LIMITS: readonly Limit[] = [
   {
     name: 'a ring at observe filters nothing',
     page: 'docs/start/concepts.md#stages',
-    kinds: MERGES,
+    kinds: [...MERGES, 'leftover'],
+    mayLast: true,
     periods: (harm, { faults }) => touching(oursIn(harm), faults, 'open'),
   },
   {
     name: 'an app that starts before its fence is cut off',
     page: 'docs/design/joins.md#the-seconds-before-a-pods-fence',
     kinds: LOSSES,
+    mayLast: false,
     periods: ({ member, observer }, { faults }) => [member, observer].flatMap((one) => unfenced(one, faults)),
   },
   {
     name: 'an app that starts before its fence can meet another ring',
     page: 'docs/design/joins.md#the-app-meets-another-ring',
     kinds: MERGES,
+    mayLast: true,
     periods(harm, { faults }) {
       // The other ring learns of every member that the unfenced app knows.
       const exposed = harm.kind === 'leaked' ? harm.ringMembers : [harm.observer];
@@ -74,9 +94,25 @@ export const LIMITS: readonly Limit[] = [
     },
   },
   {
+    name: 'an app without a fence stays cut off if it may have met another ring',
+    page: 'docs/design/diagnosis.md#automatic-return-to-accept',
+    kinds: ['outside'],
+    mayLast: true,
+    periods: ({ member, observer }, { faults }) =>
+      [member, observer].flatMap((one) => overlaps(unfenced(one, faults), touching(one, faults, 'address_reused'))),
+  },
+  {
+    name: 'after a power cut, stripping misses the hash ring instances of unknown pods',
+    page: 'docs/design/joins.md#the-app-meets-another-ring',
+    kinds: ['leftover'],
+    mayLast: true,
+    periods: (_harm, { faults }) => faults.filter(({ kind }) => kind === 'power_cut'),
+  },
+  {
     name: 'the kernel fallback does not know a new member',
     page: 'docs/design/hold.md#limits',
     kinds: LOSSES,
+    mayLast: true,
     periods({ member, observer }, { faults }) {
       const missing = (one: Member, newcomer: Member) =>
         touching(one, faults, 'gateway_down').filter(
@@ -89,6 +125,7 @@ export const LIMITS: readonly Limit[] = [
     name: 'the kernel fallback cannot translate cluster labels',
     page: 'docs/design/hold.md#what-passes',
     kinds: LOSSES,
+    mayLast: true,
     periods: (harm, { faults }) =>
       haveSameLabel(harm) ? [] : ofEither(harm, faults, 'gateway_down').map(withRecovery),
   },
@@ -96,6 +133,7 @@ export const LIMITS: readonly Limit[] = [
     name: 'the kernel fallback sends UDP packets to a reused address',
     page: 'docs/design/hold.md#what-passes',
     kinds: ['leaked'],
+    mayLast: true,
     periods({ member, ringMembers }, { faults }) {
       const outages = ringMembers.flatMap((one) => touching(one, faults, 'gateway_down'));
       return overlaps(outages, touching(member, faults, 'address_reused'));
@@ -105,6 +143,7 @@ export const LIMITS: readonly Limit[] = [
     name: "below enforce, a pod's address is allowed until the gateway knows that the pod is gone",
     page: 'docs/design/identity.md#remaining-ways-in',
     kinds: MERGES,
+    mayLast: true,
     periods(harm, { faults }) {
       const ours = oursIn(harm);
       const unaware = harm.ringMembers.flatMap((one) => touching(one, faults, 'pods_unseen'));
@@ -117,19 +156,36 @@ export const LIMITS: readonly Limit[] = [
     name: 'fences that are forced two stages apart reject each other',
     page: 'docs/oncall/findings.md#stages_apart',
     kinds: LOSSES,
+    mayLast: false,
     periods: (harm, { faults }) => ofEither(harm, faults, 'stages_apart'),
+  },
+  {
+    name: 'a fence without certificates rejects TLS',
+    page: 'docs/operate/encryption.md#tls',
+    kinds: LOSSES,
+    mayLast: false,
+    periods: ({ member }, { faults }) => touching(member, faults, 'tls'),
   },
   {
     name: "a fence at observe passes on a foreign ring's accusations",
     page: 'docs/design/merges.md#quarantine',
     kinds: LOSSES,
+    mayLast: false,
     periods: ({ member }, { faults }) =>
       overlaps(touching(member, faults, 'open'), touching(member, faults, 'address_reused')),
+  },
+  {
+    name: 'members that start at once may never meet',
+    page: undefined,
+    kinds: ['outside'],
+    mayLast: true,
+    periods: ({ member, haveMet }, { faults }) => (haveMet ? [] : touching(member, faults, 'joint_start')),
   },
   {
     name: 'the twin loses the same member at the same time',
     page: undefined,
     kinds: LOSSES,
+    mayLast: true,
     periods(harm, { faults, ofTwins }) {
       const same = ofTwins.filter((one) => isTwinOf(one, harm));
       // A label rollout splits the twin, but fences at `enforce` translate between the labels.

@@ -1,56 +1,37 @@
 /** Asks the members for their tables, and keeps what explains a finding. */
-import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { NODES } from '../kubernetes/rig/nodes/cluster.ts';
 import type { KubernetesObject } from '../kubernetes/rig/tools.ts';
-import type { Role } from '../lab/chart-shapes.ts';
 import { containerOf, listPods, podsPath } from './api.ts';
-import { APPS } from './draw.ts';
 import type { Side, Sight, Table } from './judge.ts';
 import type { Pair } from './pair.ts';
 import type { World } from './world.ts';
 
 /** Five heartbeats. */
-const HEARTBEAT_MAX_AGE_MS = 15_000;
-
-/** How long each member's log was, in bytes, by its path. */
-export type LogMarks = ReadonlyMap<string, number>;
-
-const logFiles = ({ cluster }: World): readonly string[] =>
-  NODES.map((node) => join(cluster.folder(node, 'log'), 'members'))
-    .filter((folder) => existsSync(folder))
-    .flatMap((folder) => readdirSync(folder).map((file) => join(folder, file)));
-
-export const markLogs = (world: World): LogMarks => new Map(logFiles(world).map((file) => [file, statSync(file).size]));
+export const HEARTBEAT_MAX_AGE_MS = 15_000;
 
 /** Rejects while a member does not answer. Only heartbeats from after `sinceMs` count. */
-export async function look(world: World, pair: Pair, marks: LogMarks, sinceMs: number): Promise<Sight> {
+export async function look(world: World, pair: Pair, sinceMs: number): Promise<Sight> {
   const freshFromS = Math.floor(Math.max(sinceMs, Date.now() - HEARTBEAT_MAX_AGE_MS) / 1_000);
   const sideOf = async (name: string): Promise<Side> => {
     const pods = await listPods(world.api, name);
     const expected = pair.indices.length;
     if (pods.length !== expected) throw new Error(`${name} has ${pods.length} pods, not ${expected}`);
-    const idle = pods.filter((pod) => roleOf(pod) === 'idle');
-    const tables = await Promise.all(
-      pods
-        .filter((pod) => !idle.includes(pod))
-        .map((pod) => (APPS[pair.name] === 'serf' ? serfTable : dskitTable)(world, pod)),
-    );
-    const givenUp = logFiles(world)
-      .filter((file) => file.includes(`/members/${name}-`))
-      .flatMap(
-        (file) =>
-          `${readFileSync(file).subarray(marks.get(file))}`.match(/(?<=(Marking|EventMemberFailed:) )\S+/g) ?? [],
-      )
-      .filter((member) => tables.some((table) => table.name === member));
-    return { name, tables, idle: idle.map(({ metadata }) => metadata.name), givenUp };
+    const idle = pods.filter((pod) => envOf(pod, 'ROLE') === 'idle');
+    const tables = await Promise.all(pods.filter((pod) => !idle.includes(pod)).map((pod) => readTable(world, pod)));
+    return { name, tables, idle: idle.map(({ metadata }) => metadata.name) };
   };
   const [fenced, twin] = (await Promise.all(pair.groups.map(sideOf))) as [Side, Side];
   return { fenced, twin, status: await pair.status(), freshFromS };
 }
 
-function roleOf({ spec }: KubernetesObject): Role {
-  return spec.containers[0].env.find(({ name }: { name: string }) => name === 'ROLE').value;
+export function envOf({ spec }: KubernetesObject, variable: string): string | undefined {
+  return spec.containers[0].env.find(({ name }: { name: string }) => name === variable)?.value;
+}
+
+export function readTable(world: World, pod: KubernetesObject): Promise<Table> {
+  return pod.spec.containers[0].command.includes('serf') ? serfTable(world, pod) : dskitTable(world, pod);
 }
 
 async function dskitTable({ api }: World, pod: KubernetesObject): Promise<Table> {
@@ -61,7 +42,7 @@ async function dskitTable({ api }: World, pod: KubernetesObject): Promise<Table>
     name: ownName(metadata.name, answer.name),
     pod: metadata.name,
     gone: [],
-    lacksInstance: roleOf(pod) !== 'ingester',
+    lacksInstance: (envOf(pod, 'ROLE') ?? 'ingester') !== 'ingester',
   };
 }
 

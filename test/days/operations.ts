@@ -7,6 +7,7 @@ import { containerOf, isRunning, listPods, nodeOf, podsPath, signal } from './ap
 import type { Kind, RingKind, Round } from './draw.ts';
 import { heirOf, type Pair, stageAnnotation } from './pair.ts';
 import { say } from './progress.ts';
+import type { ConfiguredStage } from './stage-model.ts';
 import { newKey, type World } from './world.ts';
 
 /** Longer than the leader's Lease lasts, and shorter than the liveness probe waits. */
@@ -37,7 +38,10 @@ const ON_A_RING: Record<RingKind, (pair: Pair, context: Context) => Promise<unkn
 
   roll: (pair) => pair.roll(),
 
-  restart: (pair) => pair.replace(pair.indices),
+  restart(pair, { world }) {
+    world.faults.forRound({ kind: 'joint_start', ring: pair.name });
+    return pair.replace(pair.indices);
+  },
 
   /** A killed process comes back in its pod, and a killed pod at a new address. */
   async kill(pair, { world, words: [number, what] }) {
@@ -56,6 +60,7 @@ const ON_A_RING: Record<RingKind, (pair: Pair, context: Context) => Promise<unkn
   /** A member of another ring gets the address of a crashed pod. One that knocks also dials the ring, and a plain one does so without a label, a key or TLS. */
   async recycle(pair, { world, words: [number, manner], afterwards }) {
     const index = Number(number) % pair.size;
+    world.faults.forRound({ kind: 'address_reused', ring: pair.name });
     afterwards(() => pair.onBoth((group) => world.pods.end(heirOf(group), [0], 1)));
     await pair.onBoth(async (group) => {
       const heir = {
@@ -76,6 +81,7 @@ const ON_A_RING: Record<RingKind, (pair: Pair, context: Context) => Promise<unkn
   /** Nobody thinks of the gateways. */
   'switch-tls'(pair) {
     pair.hasTls = !pair.hasTls;
+    pair.recordFaults();
     return pair.roll();
   },
 
@@ -100,7 +106,11 @@ const ON_A_RING: Record<RingKind, (pair: Pair, context: Context) => Promise<unkn
   },
 
   /** Writes a stage, and removes those that outrank it. */
-  async stage(pair, { world, words: [stage = '', source] }) {
+  async stage(pair, { world, words: [word, source] }) {
+    const stage = word as ConfiguredStage;
+    const overriding = { spec: {}, namespace: { spec: undefined }, values: { spec: undefined, namespace: undefined } };
+    pair.model.configure({ ...overriding[source as keyof typeof overriding], [source as string]: stage });
+    pair.recordFaults();
     if (source === 'values')
       await world.setValues({ stageOfRing: { ...world.values.stageOfRing, [pair.name]: stage } });
     if (source !== 'spec') await pair.annotateNamespace(source === 'namespace' ? stage : null);
@@ -108,9 +118,10 @@ const ON_A_RING: Record<RingKind, (pair: Pair, context: Context) => Promise<unkn
   },
 
   /** Forces one pod, one node or the ring down, also by two stages or three. */
-  async lower(pair, { world, words: [stage = '', scope], afterwards }) {
-    if (!isBelow(stage as Stage, (await pair.status())?.stage ?? 'observe'))
-      return say(`  ${pair.name} is not above ${stage}`);
+  async lower(pair, { world, words: [word, scope = ''], afterwards }) {
+    const stage = word as Stage;
+    if (!isBelow(stage, (await pair.status())?.stage ?? 'observe')) return say(`  ${pair.name} is not above ${stage}`);
+    await recordLowering(world, pair, stage, scope);
     if (scope !== 'pod') {
       const args = ['stage', stage, '--force', '--ring', pair.ring, ...(scope === 'fleet' ? ['--fleet'] : [])];
       // The gateway may be frozen just now, or the ring without pods. A command that misses some fences fails too, and has done its part.
@@ -124,7 +135,7 @@ const ON_A_RING: Record<RingKind, (pair: Pair, context: Context) => Promise<unkn
       waitUntil('the pod is there', () =>
         world.api('PATCH', `${podsPath(pair.name)}/${pair.name}-0`, stageAnnotation(value)).then(() => []),
       );
-    afterwards(() => annotate(null));
+    afterwards(() => annotate(null).then(() => pair.model.annotatePod(undefined)));
     return annotate(stage);
   },
 };
@@ -134,7 +145,13 @@ const ON_THE_CLUSTER: Record<
   Exclude<Kind, RingKind>,
   (others: () => Promise<unknown>, context: Context) => Promise<unknown>
 > = {
-  'stage-all': (others, { world, words: [stage = ''] }) => world.setValues({ stage }).then(others),
+  'stage-all'(others, { world, words: [stage = ''] }) {
+    for (const pair of world.pairs) {
+      pair.model.configure({ default: stage as ConfiguredStage });
+      pair.recordFaults();
+    }
+    return world.setValues({ stage }).then(others);
+  },
 
   /** The node hands out its addresses anew after the boot, so pods get those of other rings. */
   async 'cut-power'(others, { world, words }) {
@@ -143,9 +160,12 @@ const ON_THE_CLUSTER: Record<
       'GET',
       `/api/v1/pods?fieldSelector=spec.nodeName=node${node}`,
     );
+    const end = world.faults.begin({ kind: 'gateway_down', node: `node${node}` });
+    for (const { name } of world.pairs) world.faults.forRound({ kind: 'address_reused', ring: name });
     await world.cluster.cutPower(node);
-    await Promise.all([others(), world.cluster.boot(node)]);
-    await untilRestarted(world, items);
+    world.faults.forRound({ kind: 'power_cut', node: `node${node}` });
+    const boot = world.cluster.boot(node).then(() => untilRestarted(world, items));
+    await Promise.all([others(), boot.then(end)]);
   },
 
   async upgrade(others, { world }) {
@@ -165,17 +185,19 @@ const ON_THE_CLUSTER: Record<
   async 'lose-gateway'(others, { world, words: [which = '', how] }) {
     const { cluster } = world;
     const pod = await gatewayOf(world, which);
+    const end = world.faults.begin({ kind: 'gateway_down', node: pod.spec.nodeName });
     if (how === 'frozen') {
       await signal(cluster, pod, 'STOP');
-      return Promise.all([others(), sleep(OUTAGE_MS).then(() => signal(cluster, pod, 'CONT'))]);
+      const resume = sleep(OUTAGE_MS).then(() => signal(cluster, pod, 'CONT'));
+      return Promise.all([others(), resume.then(end)]);
     }
     if (how === 'wiped') {
       await signal(cluster, pod, 'STOP');
       await cluster.onNode(nodeOf(pod), 'find', '/var/lib/ringfence', '-type', 'f', '-delete');
     }
     await (how === 'deleted' ? deleteGateway(world, which) : signal(cluster, pod, 'KILL'));
-    await Promise.all([others(), untilRestarted(world, [pod])]);
-    return untilReplaced(cluster);
+    const restart = untilRestarted(world, [pod]).then(() => untilReplaced(cluster));
+    return Promise.all([others(), restart.then(end)]);
   },
 
   /** The node's gateway cannot start, because its image cannot be pulled. */
@@ -185,10 +207,12 @@ const ON_THE_CLUSTER: Record<
     const rename = (from: string, to: string) => images('tag', from, to).then(() => images('rm', from));
     const { image } = world.today;
     await rename(image, `${image}-hidden`);
+    const end = world.faults.begin({ kind: 'gateway_down', node: `node${node}` });
     afterwards(async () => {
       await rename(`${image}-hidden`, image);
       await deleteGateway(world, node);
       await untilReplaced(world.cluster);
+      end();
     });
     await deleteGateway(world, node);
     await others();
@@ -197,10 +221,12 @@ const ON_THE_CLUSTER: Record<
   /** Only the gateways lose it, so pods come and go that they do not hear of. */
   async 'lose-api'(others, { world }) {
     const nft = (rule: string) => Promise.all(NODES.map((node) => world.cluster.onNode(node, 'nft', rule)));
+    const end = world.faults.begin({ kind: 'pods_unseen' });
     await nft(
       'table inet cut { chain api { type filter hook forward priority 0; tcp dport 6443 reject with tcp reset; }; }',
     );
-    await Promise.all([others(), sleep(OUTAGE_MS).then(() => nft('delete table inet cut'))]);
+    const reconnect = sleep(OUTAGE_MS).then(() => nft('delete table inet cut'));
+    await Promise.all([others(), reconnect.then(end)]);
   },
 };
 
@@ -215,6 +241,20 @@ export async function perform(world: World, round: Round): Promise<readonly Undo
   const wide = round.find(({ ring }) => ring === undefined);
   await (wide ? ON_THE_CLUSTER[wide.kind as Exclude<Kind, RingKind>](onRings, context(wide.words)) : onRings());
   return undos;
+}
+
+/** A command without `--fleet` changes only the node of the first gateway. One with `--fleet` misses the gateways that are down. */
+async function recordLowering(world: World, pair: Pair, stage: Stage, scope: string): Promise<void> {
+  const { name: ring, model } = pair;
+  const force = (fences: { node?: string; pod?: string }) =>
+    world.faults.recordForcedStage({ ring, ...fences }, stage, model.stagesInRound());
+  if (scope === 'pod') force({ pod: `${ring}-0` });
+  if (scope === 'gateway') force({ node: (await world.runningGateways())[0]?.spec.nodeName });
+  for (const { kind, node } of scope === 'fleet' ? world.faults.activeFor(ring) : [])
+    if (kind === 'gateway_down' && node !== undefined) force({ node });
+  if (scope === 'pod') model.annotatePod(stage);
+  else model.recordPossibleStep({ direction: 'down', stage });
+  pair.recordFaults();
 }
 
 /** Ends a pod without a goodbye, and resolves with what it was. A frozen process ignores SIGTERM, and is not restarted as a killed one would be. */

@@ -5,6 +5,7 @@ import { type Component, GOSSIP_PORT, labelsOf, portsOf, TEMPO } from '../lab/ch
 import { APPS, type RingName } from './draw.ts';
 import { componentOf, firstSizeOf, idlePodsOf } from './layout.ts';
 import type { Template } from './pods.ts';
+import { type ConfiguredStage, StageModel } from './stage-model.ts';
 import type { World } from './world.ts';
 
 /** As `minReadySeconds`: a new pod is in its Service's DNS record before the next one starts. */
@@ -29,6 +30,8 @@ export class Pair {
   label = 'none';
   hasTls = false;
   lacksKey = false;
+  /** The stages that the day has asked for. */
+  model = new StageModel(undefined, 'auto');
   readonly #world: World;
   #generation = 0;
 
@@ -112,6 +115,8 @@ export class Pair {
 
   /** Starts both as new releases. The fenced one is born at `enforce`, which spares it the climb, and then goes by the chart's values. */
   async create(): Promise<void> {
+    const { stage, stageOfRing } = this.#world.values;
+    this.model = new StageModel(stageOfRing[this.name] as ConfiguredStage | undefined, stage as ConfiguredStage);
     this.#generation++;
     await this.annotateNamespace('enforce');
     await this.scale(firstSizeOf(this.name));
@@ -120,6 +125,13 @@ export class Pair {
       return status?.stage === 'enforce' && status.fenced === this.indices.length ? [] : [`${JSON.stringify(status)}`];
     });
     await this.annotateNamespace(null);
+  }
+
+  /** Call it whenever `model` or `hasTls` has changed, before the change is made in the cluster. */
+  recordFaults(): void {
+    const { faults } = this.#world;
+    faults.recordStages(this.name, this.model.stagesInRound());
+    if (this.hasTls) faults.forRound({ kind: 'tls', ring: this.name });
   }
 
   async annotateNamespace(stage: string | null): Promise<void> {

@@ -4,19 +4,13 @@ import { loadavg } from 'node:os';
 import { join } from 'node:path';
 import type { Test } from 'tap';
 import { stageAbove } from '../../src/control/adoption/stage-guard.ts';
+import type { Stage } from '../../src/core/policy/stage.ts';
 import { PATIENCE_MS, problemsAfterWaiting, sleep } from '../kubernetes/rig/nodes/cluster.ts';
 import { type Day, printDay, printRound, type Round } from './draw.ts';
-import {
-  type Circumstances,
-  falseAlarmsIn,
-  isSpoilt,
-  judge,
-  judgeGivenUp,
-  readyOf,
-  remedyIn,
-  type Sight,
-} from './judge.ts';
-import { keepEvidence, type LogMarks, look, markLogs } from './look.ts';
+import { NodeHarmWatch } from './harm-watch.ts';
+import { countByLimit, judgeHarms, mustEnd } from './harms.ts';
+import { type Circumstances, falseAlarmsIn, isSpoilt, judge, readyOf, remedyIn, type Sight } from './judge.ts';
+import { keepEvidence, look } from './look.ts';
 import { perform } from './operations.ts';
 import type { Pair } from './pair.ts';
 import { say } from './progress.ts';
@@ -27,7 +21,7 @@ const EVIDENCE = join(import.meta.dirname, '..', '..', 'build', 'days');
 const POLL_MS = 2_500;
 /** A ring has settled when nothing was wrong for this long: serf gives a silent member up sooner, and the leader has had two rounds. */
 const STEADY_MS = 10_000;
-/** A ring that is not whole by an exception is watched for longer, as both twins may only be slow. */
+/** A ring with an excused gap is watched for longer, as both twins may only be slow. */
 const STEADY_BROKEN_MS = 45_000;
 /** The longest promise is that `auto` makes a ring whole within two minutes. */
 const SETTLE_MS = 130_000;
@@ -37,29 +31,20 @@ const TOLD_WITHIN_MS = 60_000;
 /** What is known of one pair in one round. */
 interface Watch {
   readonly pair: Pair;
-  readonly round: Round;
-  readonly marks: LogMarks;
-  readonly exceptions: Set<string>;
-  wasOpen: boolean;
+  /** Whether the ring has settled with a gap that a limit excuses. */
+  wasBroken: boolean;
   isUndone: boolean;
   hasFailed: boolean;
   sight?: Sight;
 }
 
-const circumstancesOf = ({ pair, round, wasOpen, isUndone }: Watch): Circumstances => ({
-  ring: pair.name,
-  round,
-  wasOpen,
-  isUndone,
-  hasTls: pair.hasTls,
-  lacksKey: pair.lacksKey,
-});
-
 export class Player {
   readonly #t: Test;
   readonly #world: World;
   readonly #played: Round[] = [];
-  readonly #exceptions = new Map<string, number>();
+  readonly #harms: NodeHarmWatch;
+  /** The name of the limit that has excused each harm. */
+  readonly #excused: string[] = [];
   readonly #alertsSince: AlertsSince | undefined;
   #findings = 0;
   /** The rings whose members had a problem in the last round. Their alerts may take a moment to clear. */
@@ -69,12 +54,18 @@ export class Player {
     this.#alertsSince = alertsSince;
     this.#t = t;
     this.#world = world;
+    this.#harms = new NodeHarmWatch(world);
   }
 
   /** Every day begins with new rings and the same values, so that it can be replayed without the days before it. */
   async begin(): Promise<void> {
     await this.#world.setValues({ stage: 'auto', stageOfRing: {} });
     await this.#renew(this.#world.pairs);
+    const watching = this.#harms.run().catch((error: Error) => void this.#t.error(error));
+    this.#t.teardown(() => {
+      this.#harms.stop();
+      return watching;
+    });
   }
 
   async play(round: Round): Promise<void> {
@@ -82,7 +73,7 @@ export class Player {
     this.#played.push(round);
     say(`round ${this.#played.length}, load ${loadavg()[0]?.toFixed(1)}: ${printRound(round)}`);
     const startedMs = Date.now();
-    const watches = await this.#watch(world.pairs, round);
+    const watches = await this.#startRound();
     const undos = await perform(world, round).catch(async (error: Error) => {
       await this.#report('operations', [error.message], undefined);
       throw error;
@@ -93,9 +84,21 @@ export class Player {
     say(
       `  ${watches.map(({ pair, sight }) => `${pair.name} ${sight?.status?.stage} ${sight?.status?.verdict}`).join(', ')}`,
     );
+    await this.#judgeHarms(watches);
     const spoilt = watches.filter(({ hasFailed, sight }) => hasFailed || sight === undefined || isSpoilt(sight));
-    await this.#judgeAlerts(startedMs, round, [...spoilt, ...watches.filter(({ exceptions }) => exceptions.size > 0)]);
+    await this.#judgeAlerts(startedMs, round, [...spoilt, ...watches.filter(({ wasBroken }) => wasBroken)]);
     await this.#renew(spoilt.map(({ pair }) => pair));
+  }
+
+  async #judgeHarms(watches: readonly Watch[]): Promise<void> {
+    const { faults, excused } = judgeHarms(this.#harms.recorder.take(), this.#world.faults.all);
+    this.#excused.push(...excused);
+    for (const line of countByLimit(excused)) say(line);
+    for (const watch of watches) {
+      const own = faults.filter((fault) => fault.startsWith(`${watch.pair.name}: `));
+      watch.hasFailed ||= own.length > 0;
+      await this.#report(`harms of ${watch.pair.name}`, own, watch.sight);
+    }
   }
 
   /** An alert may fire only for a ring whose members had a problem, or for a gateway that cannot start. */
@@ -125,25 +128,23 @@ export class Player {
       await this.#report(pair.name, faults, undefined);
     };
     await Promise.all(this.#world.pairs.filter(({ hasTls, size }) => !hasTls && size > 1).map(arrive));
-    const exceptions = [...this.#exceptions].map(([what, count]) => `${what} (${count})`).join('; ') || 'none';
-    say(
-      `${this.#t.name}: ${this.#played.flat().length} operations, ${this.#findings} findings; exceptions: ${exceptions}`,
-    );
+    const summary = `${this.#t.name}: ${this.#played.flat().length} operations, ${this.#findings} findings`;
+    for (const line of [summary, ...countByLimit(this.#excused)]) say(line);
   }
 
-  #watch(pairs: readonly Pair[], round: Round): Promise<Watch[]> {
-    const shared = { round, marks: markLogs(this.#world), isUndone: false, hasFailed: false };
-    return Promise.all(
-      pairs.map(async (pair) => {
-        const opens = round.some(({ ring = pair.name, words }) => ring === pair.name && words[0] === 'observe');
-        return {
-          ...shared,
-          pair,
-          exceptions: new Set<string>(),
-          wasOpen: opens || (await pair.status())?.stage === 'observe',
-        };
-      }),
-    );
+  /** A round does not wait for a ring to advance, so the ring may still be at a stage that an earlier round has asked for. */
+  async #startRound(): Promise<readonly Watch[]> {
+    const { pairs, faults } = this.#world;
+    for (const pair of pairs) pair.model.startRound((await pair.status())?.stage);
+    faults.endRound();
+    for (const pair of pairs) pair.recordFaults();
+    return pairs.map((pair) => ({ pair, wasBroken: false, isUndone: false, hasFailed: false }));
+  }
+
+  #circumstancesOf({ pair, isUndone }: Watch): Circumstances {
+    const { faults } = this.#world;
+    const harms = mustEnd(pair.name, this.#harms.recorder.present, faults.all);
+    return { injected: faults.activeFor(pair.name), harms, isUndone, lacksKey: pair.lacksKey };
   }
 
   /** Looks until the ring has settled or the time is over. Where a loss is allowed and the ring says "cut off", follows each printed remedy once. */
@@ -155,22 +156,23 @@ export class Player {
     let untoldSinceMs: number | undefined;
     while (Date.now() - sinceMs < SETTLE_MS + (faults.length === 0 ? STEADY_BROKEN_MS : 0)) {
       await sleep(POLL_MS);
-      const sight = await look(this.#world, watch.pair, watch.marks, sinceMs).catch(String);
+      const sight = await look(this.#world, watch.pair, sinceMs).catch(String);
       if (typeof sight === 'string') {
         faults = [sight];
         continue;
       }
       watch.sight = sight;
-      watch.wasOpen ||= sight.status?.goal === 'observe';
-      const { isWhole, exceptions, needsRemedy, isLossUntold, ...judged } = judge(sight, circumstancesOf(watch));
+      // If a fence rejects the members' gossip, their simultaneous start is no excuse.
+      if (sight.status?.verdict === 'CutOff') this.#world.faults.endEarly('joint_start', watch.pair.name);
+      const { isWhole, needsRemedy, isLossUntold, ...judged } = judge(sight, this.#circumstancesOf(watch));
       faults = [...judged.faults, ...falseAlarmsIn(sight)];
       if (faults.length > judged.faults.length) break;
       untoldSinceMs = isLossUntold ? (untoldSinceMs ?? Date.now()) : undefined;
       if (untoldSinceMs !== undefined && Date.now() - untoldSinceMs > TOLD_WITHIN_MS) break;
-      const state = `${faults.length} ${isWhole} ${sight.fenced.givenUp.length}`;
+      const state = `${faults.length} ${isWhole} ${this.#harms.recorder.deathsIn(watch.pair.name).length}`;
       if (state !== steady.state) steady = { state, sinceMs: Date.now() };
       if (faults.length === 0 && Date.now() - steady.sinceMs >= (isWhole ? STEADY_MS : STEADY_BROKEN_MS)) {
-        for (const exception of exceptions) watch.exceptions.add(exception);
+        watch.wasBroken ||= !isWhole;
         return;
       }
       if (needsRemedy && (await this.#followRemedy(watch.pair, readyOf(sight.status)?.message ?? '', followed)))
@@ -191,6 +193,10 @@ export class Player {
     followed.add(JSON.stringify(remedy));
     say(`  ${pair.name} follows its remedy: ${message}`);
     if (remedy.spec) await pair.setSpec(remedy.spec);
+    if (remedy.command?.[0] === 'stage') {
+      pair.model.recordPossibleStep({ direction: 'down', stage: remedy.command[1] as Stage });
+      pair.recordFaults();
+    }
     if (remedy.command) say(`  it prints: ${await this.#world.ringfence(remedy.command)}`);
     if (remedy.restarts) await sleep(STEADY_MS).then(() => pair.roll());
     return true;
@@ -200,20 +206,16 @@ export class Player {
     const { pair } = watch;
     watch.isUndone = true;
     if (hasUndone && !watch.hasFailed) await this.#settle(watch);
-    if (watch.hasFailed || watch.sight === undefined) return;
-    const { faults, exceptions } = judgeGivenUp(watch.sight, circumstancesOf(watch));
-    await this.#report(pair.name, faults, watch.sight);
-    for (const exception of [...watch.exceptions, ...exceptions]) {
-      this.#exceptions.set(exception, (this.#exceptions.get(exception) ?? 0) + 1);
-      say(`  ${pair.name}, an exception: ${exception}`);
-    }
-    await this.#releaseHold(pair);
+    if (!watch.hasFailed) await this.#releaseHold(pair);
   }
 
   /** Takes a step down by hand back, if that is safe by now. */
   async #releaseHold(pair: Pair): Promise<void> {
     const heldAt = (await pair.status())?.heldAt;
-    if (heldAt) await this.#world.ringfence(['stage', stageAbove(heldAt) ?? heldAt, '--fleet', '--ring', pair.ring]);
+    if (heldAt === undefined) return;
+    const stage = stageAbove(heldAt) ?? heldAt;
+    const output = await this.#world.ringfence(['stage', stage, '--fleet', '--ring', pair.ring]);
+    if (!output.startsWith('Error')) pair.model.recordFleetStep({ direction: 'up', stage });
   }
 
   /** All end before any starts, so that no old member infects a new ring. */
@@ -221,7 +223,13 @@ export class Player {
     if (pairs.length === 0) return;
     say(`  new rings: ${pairs.map(({ name }) => name).join(', ')}`);
     await Promise.all(pairs.map((pair) => pair.remove()));
+    const removedMs = Date.now();
     await Promise.all(pairs.map((pair) => pair.create()));
+    this.#harms.recorder.forget(
+      pairs.map(({ name }) => name),
+      // Creation times are rounded down to a second.
+      removedMs - 1_000,
+    );
   }
 
   async #report(subject: string, faults: readonly string[], sight: Sight | undefined): Promise<void> {
@@ -237,7 +245,13 @@ export class Player {
       `evidence: ${folder}`,
     ])
       say(`  FINDING in ${subject}: ${line}`);
-    await keepEvidence(this.#world, folder, { faults, replay, load: loadavg(), sight });
+    await keepEvidence(this.#world, folder, {
+      faults,
+      replay,
+      load: loadavg(),
+      sight,
+      injected: this.#world.faults.all,
+    });
     this.#t.fail(`${title}: ${faults.join('; ')}`, { diagnostic: false });
   }
 }

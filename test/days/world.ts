@@ -9,6 +9,7 @@ import { createAuthority } from '../lab/certificates.ts';
 import { RELEASED } from '../lab/dist.ts';
 import { type Api, isRunning, listPods, openApi } from './api.ts';
 import { type Day, RING_NAMES, type RingName } from './draw.ts';
+import { FaultLog } from './fault-log.ts';
 import { heirOf, Pair } from './pair.ts';
 import { Pods } from './pods.ts';
 
@@ -33,6 +34,7 @@ export class World {
   readonly cluster: Cluster;
   readonly api: Api;
   readonly pods: Pods;
+  readonly faults = new FaultLog(this);
   readonly pairs = RING_NAMES.map((name) => new Pair(this, name));
   readonly today: gateways.Version;
   /** Loaded only if a day rolls back. */
@@ -50,6 +52,10 @@ export class World {
     this.today = today;
     this.released = released;
     this.values = { version: today, stage: 'auto', stageOfRing: {}, rollout: 0 };
+  }
+
+  get nowMs(): number {
+    return Date.now();
   }
 
   pair(name: RingName): Pair {

@@ -16,16 +16,6 @@ export function judgeStages(ring: SimulatedRing, wasOpen: boolean): readonly str
 }
 
 /**
- * Whether the ring rightly leaves a member cut off: it has no fence and has joined another ring, so to let it in would merge the two
- * (docs/design/diagnosis.md#automatic-return-to-accept). The ring must say that it is cut off.
- */
-export function keepsOutMergedMember(ring: SimulatedRing, { fenced, status }: Sight): boolean {
-  const guarded = new Set(ring.fences().map(({ pod }) => pod.spec.name));
-  const unfenced = { ...fenced, tables: fenced.tables.filter(({ pod }) => !guarded.has(pod)) };
-  return status?.verdict === 'CutOff' && foreignersIn(unfenced, 0).living.length > 0;
-}
-
-/**
  * Whether a member is cut off, and `auto` may not return the ring to `accept` because a pod's annotation keeps its fence higher
  * (docs/design/diagnosis.md#automatic-return-to-accept). Someone must then run the command that the status gives.
  */

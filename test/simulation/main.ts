@@ -5,7 +5,7 @@ import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { availableParallelism } from 'node:os';
 import { parseArgs } from 'node:util';
-import { groups } from '../../src/base/process/group-by.ts';
+import { countByLimit } from '../days/harms.ts';
 import { drawScene } from './draw.ts';
 import type { LogLine } from './model/world.ts';
 import { playScene } from './play.ts';
@@ -41,10 +41,6 @@ function formatLine({ atMs, source, text }: LogLine): string {
   return `${start} ${msg} ${JSON.stringify(fields)}`;
 }
 
-function countLines(excused: readonly string[]): readonly string[] {
-  return groups(excused, (name) => name).map((same) => `  excused ${same.length}: ${same[0]}`);
-}
-
 interface SeedResult {
   readonly hasPassed: boolean;
   readonly excused: readonly string[];
@@ -64,7 +60,7 @@ async function playHere(seeds: readonly string[]): Promise<readonly SeedResult[]
     report.push(`${hasPassed ? 'ok' : 'FAILED'} seed ${seed}: ${cost}, digest ${digest}`);
     const replay = `replay: npm run simulate -- --seeds ${seed} --scene '${printScene(played)}'`;
     if (!hasPassed) report.push(...[...faults, replay].map((line) => `  ${line}`));
-    process.stdout.write(`${[...report, ...countLines(excused)].join('\n')}\n`);
+    process.stdout.write(`${[...report, ...countByLimit(excused)].join('\n')}\n`);
     results.push({ hasPassed, excused });
   }
   return results;
@@ -90,7 +86,7 @@ const results = await (jobs === 1 ? playHere(seeds) : playInChildren(seeds, jobs
 const passed = results.filter(({ hasPassed }) => hasPassed).length;
 if (process.send !== undefined) process.send(results);
 else if (seeds.length > 1) {
-  const totals = countLines(results.flatMap(({ excused }) => excused));
+  const totals = countByLimit(results.flatMap(({ excused }) => excused));
   process.stdout.write(`${[`${passed} of ${seeds.length} seeds passed`, ...totals].join('\n')}\n`);
 }
 process.exitCode = passed === seeds.length ? 0 : 1;

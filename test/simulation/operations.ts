@@ -2,6 +2,7 @@
 
 import { isBelow, type Stage } from '../../src/core/policy/stage.ts';
 import { printOperation } from '../days/draw.ts';
+import type { ConfiguredStage } from '../days/stage-model.ts';
 import type { GatewayPod } from './model/gateway.ts';
 import { block, stall } from './network-faults.ts';
 import { joinNode, loseNode, partition } from './node-churn.ts';
@@ -9,8 +10,7 @@ import { forceDelete, relabel, reuseAddress, shortLived } from './pod-churn.ts';
 import type { SimulatedRing } from './ring.ts';
 import type { RoundState } from './round.ts';
 import type { SceneKind, SceneOperation, SceneRound } from './scene.ts';
-import { recordDistance, recordForcedStage, runStageCommand } from './stage-command.ts';
-import type { ConfiguredStage } from './stage-model.ts';
+import { recordForcedStage, runStageCommand } from './stage-command.ts';
 
 /** Longer than the leader's Lease lasts. */
 const OUTAGE_MS = 20_000;
@@ -82,7 +82,6 @@ const ON_A_STAGE = {
   /** Configures a stage, and removes those that override it. */
   async stage(round, ring, [word, source]) {
     const stage = word as ConfiguredStage;
-    if (stage === 'observe') round.opened.add(ring);
     if (source === 'values') {
       ring.model.configure({ values: stage });
       await round.cluster.setStageInValues(stage, ring.name);
@@ -137,6 +136,7 @@ const ON_THE_CLUSTER: Record<
     return round.inTurn([gateway, ...rings], async () => {
       if (!world.gateways.includes(gateway)) return;
       const end = faults.begin({ kind: 'gateway_down', node: gateway.node.name });
+      faults.forRound({ kind: 'power_cut', node: gateway.node.name });
       for (const { name } of rings) faults.forRound({ kind: 'address_reused', ring: name });
       const pods = [...gateway.node.pods.values()];
       const addresses = pods.map(({ sandbox }) => sandbox?.address);
@@ -251,8 +251,6 @@ function performOne(round: RoundState, { kind, ring: name, words }: SceneOperati
 function annotatePod(round: RoundState, ring: SimulatedRing, stage: Stage | undefined): void {
   if (stage !== undefined) recordForcedStage(round, ring, stage, { pod: `${ring.name}-0` });
   ring.annotatePod(stage);
-  if (stage === 'observe') round.opened.add(ring);
-  if (stage !== undefined) recordDistance(round, ring, stage);
 }
 
 /** Does nothing to a gateway that cannot start. */

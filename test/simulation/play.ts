@@ -2,29 +2,19 @@
 
 import { createHash } from 'node:crypto';
 import { highestOf, type Stage } from '../../src/core/policy/stage.ts';
-import { SHAPES as DAY_SHAPES, type Operation } from '../days/draw.ts';
-import { judgeHarms } from '../days/harms.ts';
-import {
-  type Circumstances,
-  falseAlarmsIn,
-  foreignersIn,
-  gapsIn,
-  isSpoilt,
-  judge,
-  readyOf,
-  remedyIn,
-  type Sight,
-} from '../days/judge.ts';
+import type { HarmRecorder } from '../days/harm-recorder.ts';
+import { judgeHarms, mustEnd } from '../days/harms.ts';
+import { type Circumstances, falseAlarmsIn, isSpoilt, judge, readyOf, remedyIn, type Sight } from '../days/judge.ts';
 import { AllowanceWatch } from './allowance-watch.ts';
 import { Cluster } from './cluster.ts';
 import { HarmWatch } from './harm-watch.ts';
-import { judgeStages, keepsOutMergedMember, keepsOutObservingMember, needsManualStepBack } from './judge.ts';
+import { judgeStages, keepsOutObservingMember, needsManualStepBack } from './judge.ts';
 import { type LogLine, World } from './model/world.ts';
 import { perform } from './operations.ts';
 import { ReportWatch } from './report-watch.ts';
 import type { SimulatedRing } from './ring.ts';
 import { RoundState } from './round.ts';
-import { printSceneRound, type Scene, type SceneOperation, type SceneRound } from './scene.ts';
+import { printSceneRound, type Scene, type SceneRound } from './scene.ts';
 import { runStageCommand } from './stage-command.ts';
 
 const POLL_MS = 2_500;
@@ -57,7 +47,8 @@ export interface Outcome {
 export async function playScene(scene: Scene, seed: string): Promise<Outcome> {
   const cluster = clusterFor(scene);
   const { world } = cluster;
-  const harms = new HarmWatch(cluster);
+  const harmWatch = new HarmWatch(cluster);
+  const harms = harmWatch.recorder;
   const excused: string[] = [];
   const played: SceneRound[] = [];
   const faults: string[] = [];
@@ -65,11 +56,11 @@ export async function playScene(scene: Scene, seed: string): Promise<Outcome> {
     await world.run(seed, async () => {
       const allowances = new AllowanceWatch(world);
       allowances.start();
-      harms.start();
+      harmWatch.start();
       await cluster.start();
       for (const round of scene) {
         played.push(round);
-        const found = await new RoundPlayer(cluster, round).play();
+        const found = await new RoundPlayer(cluster, round, harms).play();
         const judged = judgeHarms(harms.take(), cluster.faults.all);
         faults.push(...allowances.faults, ...judged.faults, ...found);
         excused.push(...judged.excused);
@@ -93,7 +84,7 @@ function clusterFor(scene: Scene): Cluster {
   return new Cluster(world, waiting === 'some' ? SMALL_PODS : []);
 }
 
-async function prepareNextRound(cluster: Cluster, harms: HarmWatch): Promise<void> {
+async function prepareNextRound(cluster: Cluster, harms: HarmRecorder): Promise<void> {
   const { world, rings } = cluster;
   for (const ring of rings) ring.model.settle(highestOf(ring.fences().map(({ stage }) => stage)));
   const spoilt = rings.filter((ring) => ring.hasMetForeignMember || isSpoilt(ring.look())).map(({ name }) => name);
@@ -112,9 +103,11 @@ class RoundPlayer {
   readonly #cluster: Cluster;
   readonly #round: SceneRound;
   readonly #state: RoundState;
+  readonly #harms: HarmRecorder;
   #isUndone = false;
 
-  constructor(cluster: Cluster, round: SceneRound) {
+  constructor(cluster: Cluster, round: SceneRound, harms: HarmRecorder) {
+    this.#harms = harms;
     this.#cluster = cluster;
     this.#round = round;
     this.#state = new RoundState(cluster);
@@ -123,13 +116,8 @@ class RoundPlayer {
   /** Resolves with the faults. */
   async play(): Promise<readonly string[]> {
     const { world, rings } = this.#cluster;
-    const state = this.#state;
     world.log('scene', `round: ${printSceneRound(this.#round)}`);
-    for (const ring of rings) {
-      ring.startRound();
-      const isOpen = ring.fences().some(({ stage }) => stage === 'observe');
-      if (isOpen || ring.model.allowedStages(true).lowest === 'observe') state.opened.add(ring);
-    }
+    for (const ring of rings) ring.startRound();
     const watch = new ReportWatch(this.#cluster, this.#round);
     void watch.run();
     const judged = await this.#performAndJudge();
@@ -162,24 +150,23 @@ class RoundPlayer {
     const followed = new Set<string>();
     let steady = { state: '', sinceMs: world.nowMs };
     let faults: readonly string[] = [];
-    let knownDeaths = ring.look().fenced.givenUp.length;
+    let knownDeaths = ring.declaredDead().length;
     while (world.nowMs < untilMs + (faults.length === 0 ? STEADY_BROKEN_MS : 0)) {
       await world.sleep(POLL_MS);
-      if (ring.model.allowedStages(true).lowest === 'observe') this.#state.opened.add(ring);
-      const sight = withRecentDeaths(ring.look(), knownDeaths);
-      knownDeaths = sight.fenced.givenUp.length;
+      const sight = withRecentDeaths(ring.look(), ring.declaredDead().slice(knownDeaths));
+      knownDeaths = ring.declaredDead().length;
       const falseAlarms = falseAlarmsIn(sight);
       if (falseAlarms.length > 0) return falseAlarms;
       // The round's end starts the missing gateway, and the ring must be whole after that.
       const lacksGateway = !judgesStages && !this.#isUndone;
-      const awaitsGateway = lacksGateway && keepsOutMergedMember(ring, sight);
-      if (awaitsGateway && areFencedMembersHealthy(ring, sight)) return [];
-      const judgement = judge(sight, this.#circumstancesOf(ring));
+      const circumstances = this.#circumstancesOf(ring);
+      const wasOpen = circumstances.injected.some(({ kind }) => kind === 'open');
+      const judgement = judge(sight, circumstances);
       // A ring that is excused for a gap cannot advance.
-      const stageFaults = judgesStages && judgement.isWhole ? judgeStages(ring, this.#state.opened.has(ring)) : [];
+      const stageFaults = judgesStages && judgement.isWhole ? judgeStages(ring, wasOpen) : [];
       faults = [...judgement.faults, ...stageFaults];
       const stages = ring.fences().map(({ stage }) => stage);
-      const state = `${stages.join(' ')}, ${sight.status?.verdict}, ${sight.fenced.givenUp.length} declared dead, ${faults.length} faults`;
+      const state = `${stages.join(' ')}, ${sight.status?.verdict}, ${knownDeaths} declared dead, ${faults.length} faults`;
       if (state !== steady.state) {
         steady = { state, sinceMs: world.nowMs };
         world.log('judge', `${ring.name}: ${[state, ...faults].join('; ')}`);
@@ -221,43 +208,19 @@ class RoundPlayer {
     await runStageCommand(this.#state, ring, command);
   }
 
-  /** The round in the terms of an ordinary day. There, only `lower` can force fences apart. */
-  #circumstancesOf(ring: SimulatedRing): Circumstances {
-    const round = this.#round.flat().flatMap(asDayOperation);
-    const lower: Operation = { kind: 'lower', ring: ring.name, words: ['observe', 'gateway'] };
-    return {
-      ring: ring.name,
-      round: this.#state.forcedApart.has(ring) ? [...round, lower] : round,
-      isUndone: this.#isUndone,
-      wasOpen: this.#state.opened.has(ring),
-      hasTls: false,
-      lacksKey: false,
-    };
+  #circumstancesOf({ name }: SimulatedRing): Circumstances {
+    const { faults } = this.#cluster;
+    const harms = mustEnd(name, this.#harms.present, faults.all);
+    return { injected: faults.activeFor(name), harms, isUndone: this.#isUndone, lacksKey: false };
   }
-}
-
-/** The operation of an ordinary day that has the same documented limits, if there is one. */
-function asDayOperation(operation: SceneOperation): Operation | readonly Operation[] {
-  const { kind, words } = operation;
-  // A gateway cannot fence a new pod before its watch has delivered it. After a second's delay, the member still has time to refute a suspicion.
-  if (kind === 'lag-watch' && words[1] === 'pods' && words[2] !== '1') return { ...operation, kind: 'lose-api' };
-  if (kind === 'join-node')
-    return [
-      { ...operation, kind: 'recycle' },
-      { kind: 'lose-api', ring: undefined, words },
-    ];
-  if (kind === 'partition' || kind === 'lose-node') return { ...operation, kind: 'lose-api' };
-  if (kind === 'short-lived' || kind === 'force-delete') return { ...operation, kind: 'recycle' };
-  return kind in DAY_SHAPES && kind !== 'lower' ? (operation as Operation) : [];
 }
 
 /**
  * A member that is cut off in one direction can be declared dead and return between two polls. So if the ring reports a cut-off, the members that were declared
- * dead since the last poll count as missing. `knownDeaths` is the number of deaths at that poll.
+ * dead since the last poll count as missing.
  */
-function withRecentDeaths(sight: Sight, knownDeaths: number): Sight {
+function withRecentDeaths(sight: Sight, dead: readonly string[]): Sight {
   if (sight.status?.verdict !== 'CutOff') return sight;
-  const dead = sight.fenced.givenUp.slice(knownDeaths);
   const tables = sight.fenced.tables.map((table) => ({
     ...table,
     alive: table.alive.filter((name) => name === table.name || !dead.includes(name)),
@@ -267,11 +230,4 @@ function withRecentDeaths(sight: Sight, knownDeaths: number): Sight {
 
 function named(ring: SimulatedRing, faults: readonly string[]): readonly string[] {
   return faults.map((fault) => `${ring.name}: ${fault}`);
-}
-
-/** Whether the members whose fences run list each other, and no foreign member. */
-function areFencedMembersHealthy(ring: SimulatedRing, { fenced }: Sight): boolean {
-  const pods = ring.fences().flatMap(({ pod }) => (pod.sandbox?.path?.isResponsive ? pod.spec.name : []));
-  const side = { ...fenced, tables: fenced.tables.filter(({ pod }) => pods.includes(pod)) };
-  return gapsIn(side, 0).length === 0 && foreignersIn(side, 0).living.length === 0;
 }

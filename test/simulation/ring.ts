@@ -7,12 +7,12 @@ import { type RingStatus, readStatus } from '../../src/modes/leader/status.ts';
 import { RING_NAMES, type RingName } from '../days/draw.ts';
 import type { Side, Sight, Table } from '../days/judge.ts';
 import { firstSizeOf, idlePodsOf } from '../days/layout.ts';
+import type { StageModel } from '../days/stage-model.ts';
 import type { ObjectKey } from './model/api-server.ts';
 import type { ClusterNode } from './model/node.ts';
 import { AppPod } from './model/pod.ts';
 import type { World } from './model/world.ts';
 import type { Block, Symptom } from './report-judge.ts';
-import type { StageModel } from './stage-model.ts';
 
 const STAGE_ANNOTATION = 'ringfence.dev/stage';
 /** As `minReadySeconds`. */
@@ -48,7 +48,6 @@ export class SimulatedRing {
   readonly problems = { incompleteSinceMs: undefined as number | undefined, troubledMs: 0, tamperedMs: 0 };
   /** The members that were declared dead in this round, once for each time. */
   #declaredDead: string[] = [];
-  readonly #stagesInRound = new Set<Stage>();
   readonly #world: World;
   readonly #release: string;
   readonly #pods = new Map<string, AppPod>();
@@ -78,16 +77,9 @@ export class SimulatedRing {
     this.annotateNamespace(undefined);
   }
 
-  /** The stages that the scene has asked for since the round began. Fences may still be at any of them. */
-  stagesInRound(): readonly Stage[] {
-    for (const stage of Object.values(this.model.allowedStages(true))) this.#stagesInRound.add(stage);
-    for (const stage of Object.values(this.model.ringStages())) this.#stagesInRound.add(stage);
-    return [...this.#stagesInRound];
-  }
-
   startRound(): void {
     // A single member cannot advance.
-    if (this.size > 1) this.#stagesInRound.clear();
+    if (this.size > 1) this.model.startRound();
     this.hasMetForeignMember = false;
     this.symptoms = [];
     this.#declaredDead = [];
@@ -178,6 +170,12 @@ export class SimulatedRing {
     });
   }
 
+  /** The fenced members that still run, and that another one has declared dead in this round, once for each time. */
+  declaredDead(): readonly string[] {
+    const running = this.#podsOf(this.name).map(({ member }) => member?.name);
+    return this.#declaredDead.filter((name) => running.includes(name));
+  }
+
   /** What the judge of test/days reads. */
   look(): Sight {
     const [fenced, twin] = this.groups;
@@ -196,9 +194,8 @@ export class SimulatedRing {
       return { pod: spec.name, name: member.name, alive: names(true), gone: names(false) };
     });
     const idle = pods.filter(({ spec }) => spec.app === undefined).map(({ spec }) => spec.name);
-    const givenUp = this.#declaredDead.filter((name) => tables.some((table) => table.name === name));
     const waiting = pods.filter(({ isWaiting }) => isWaiting).map(({ spec }) => spec.name);
-    return { name: group, tables, idle, waiting, givenUp };
+    return { name: group, tables, idle, waiting };
   }
 
   #createPod(group: string, index: number): AppPod {

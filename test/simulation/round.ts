@@ -7,10 +7,6 @@ export class RoundState {
   readonly cluster: Cluster;
   /** Each ends a fault that lasts until the rings have been judged. They are then judged again. */
   readonly undos: (() => Promise<unknown>)[] = [];
-  /** The rings in which a forced step has put fences two stages apart, where they reject each other's gossip. */
-  readonly forcedApart = new Set<SimulatedRing>();
-  /** The rings that were at `observe` or were sent there, so that foreign members may have joined. */
-  readonly opened = new Set<SimulatedRing>();
   /** The rings for which a `--fleet` command may have no record at some gateway. */
   readonly missedCommands = new Set<SimulatedRing>();
   /** The stage commands that are running. */

@@ -3,9 +3,9 @@
 import { STAGES, type Stage } from '../../src/core/policy/stage.ts';
 import type { RingName } from '../days/draw.ts';
 import { foreignersIn, gapsIn } from '../days/judge.ts';
+import { StageModel } from '../days/stage-model.ts';
 import { World } from './model/world.ts';
 import { SimulatedRing } from './ring.ts';
-import { StageModel } from './stage-model.ts';
 
 const POLL_MS = 100;
 const TIMEOUT_MS = 300_000;
@@ -97,7 +97,7 @@ export class Script {
     const { fenced } = this.ring.look();
     const faults = [
       ...gapsIn(fenced, 0),
-      ...fenced.givenUp.map((name) => `${name} was declared dead`),
+      ...this.ring.declaredDead().map((name) => `${name} was declared dead`),
       ...foreignersIn(fenced, 0).living.map((name) => `${name} is in the ring`),
     ];
     if (this.ring.hasMetForeignMember) faults.push('the ring has learned of a foreign member');

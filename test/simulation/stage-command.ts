@@ -2,10 +2,10 @@
 
 import { isBelow, STAGES, type Stage } from '../../src/core/policy/stage.ts';
 import type { Fault } from '../days/harms.ts';
+import type { ManualStep } from '../days/stage-model.ts';
 import type { GatewayPod } from './model/gateway.ts';
 import type { SimulatedRing } from './ring.ts';
 import type { RoundState } from './round.ts';
-import type { ManualStep } from './stage-model.ts';
 
 export interface StageCommand {
   readonly stage: Stage;
@@ -53,12 +53,6 @@ export async function runStageCommand(round: RoundState, ring: SimulatedRing, co
     for (const possible of isUnclear ? (['up', 'down'] as const) : directions)
       ring.model.recordPossibleStep({ direction: possible, stage });
   }
-  if (stage === 'observe') round.opened.add(ring);
-  if (force && !(fleet && isOk)) recordDistance(round, ring, stage);
-  // A lower annotation takes effect whenever its gateway first sees it, which may be after the command.
-  const { podAnnotation = stage } = ring.model;
-  const isAboveAnnotation = STAGES.indexOf(stage) - STAGES.indexOf(podAnnotation) > 1;
-  if (force && isAboveAnnotation && !world.isApiUp) round.forcedApart.add(ring);
 }
 
 /** A command without `--fleet` changes only its own node. One with `--fleet` misses the nodes that it cannot reach. */
@@ -74,14 +68,7 @@ export function recordForcedStage(
   stage: Stage,
   fences: Pick<Fault, 'node' | 'pod'>,
 ): void {
-  const isFar = (other: Stage) => Math.abs(STAGES.indexOf(other) - STAGES.indexOf(stage)) > 1;
-  if (ring.stagesInRound().some(isFar)) faults.forRound({ kind: 'stages_apart', ring: ring.name, ...fences });
-}
-
-/** Records whether a fence that is forced to `stage` is two stages or more from another one. */
-export function recordDistance(round: RoundState, ring: SimulatedRing, stage: Stage): void {
-  const isFar = (other: Stage) => Math.abs(STAGES.indexOf(other) - STAGES.indexOf(stage)) > 1;
-  if (ring.fences().some((fence) => isFar(fence.stage))) round.forcedApart.add(ring);
+  faults.recordForcedStage({ ring: ring.name, ...fences }, stage, ring.model.stagesInRound());
 }
 
 /** The emergency command's exit code 0 promises this. The kernel fallback of a gateway that is down does not count. */

@@ -26,13 +26,22 @@ t.test('one rollout of the recommended label makes the fences removable, and spl
     await waitForState(world, ring, 'removable');
     const finished = await status(world);
     await removeFences(world);
-    const { givenUp } = ring.look().fenced;
+    const declaredDead = ring.declaredDead();
     await reuseAddress(world, ring, '');
     // A ring of the same name in another cluster may have that name as its label.
     await reuseAddress(world, ring, ring.id);
     const afterReuse = { hasMerged: ring.hasMetForeignMember, gaps: gapsIn(ring.look().fenced, 0) };
     await reuseAddress(world, ring, label);
-    return { label, offer, progress, gaps, finished, givenUp, afterReuse, mergesWithCopy: ring.hasMetForeignMember };
+    return {
+      label,
+      offer,
+      progress,
+      gaps,
+      finished,
+      declaredDead,
+      afterReuse,
+      mergesWithCopy: ring.hasMetForeignMember,
+    };
   });
   matches(t, seen.label, /^prod\.agents-[0-9a-f]{8}$/);
   matches(t, seen.offer, new RegExp(`handover Optional: .* ${seen.label} .* you lose .* a privileged pod`));
@@ -40,7 +49,7 @@ t.test('one rollout of the recommended label makes the fences removable, and spl
   t.strictSame(seen.gaps.fenced, []);
   t.ok(seen.gaps.twin.length > 0, 'the same rollout splits a ring without fences');
   matches(t, seen.finished, /handover The ring no longer needs its fences/);
-  t.strictSame(seen.givenUp, []);
+  t.strictSame(seen.declaredDead, []);
   t.strictSame(seen.afterReuse, { hasMerged: false, gaps: [] });
   t.ok(seen.mergesWithCopy, 'only the label keeps the foreign members out');
 });
@@ -51,10 +60,10 @@ t.test('a ring with a configured name is offered that name, which its fences alr
     const { fenced: gaps } = await rollOut(world, ring, label);
     await waitForState(world, ring, 'removable');
     await removeFences(world);
-    return { label, gaps, givenUp: ring.look().fenced.givenUp };
+    return { label, gaps, declaredDead: ring.declaredDead() };
   };
   const seen = await play('named', ['agents'], scene, { 'ringfence.dev/cluster': 'prod.agents' });
-  t.strictSame(seen, { label: 'prod.agents', gaps: [], givenUp: [] });
+  t.strictSame(seen, { label: 'prod.agents', gaps: [], declaredDead: [] });
 });
 
 t.test('an idle pod is named, and a node that does not report withdraws the answer', async (t) => {

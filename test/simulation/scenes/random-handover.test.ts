@@ -85,7 +85,7 @@ async function handOver(world: World, dice: Dice): Promise<Outcome> {
   const { fenced } = ring.look();
   const harms = [
     ...gapsIn(fenced, 0),
-    ...fenced.givenUp.map((member) => `${member} was declared dead`),
+    ...ring.declaredDead().map((member) => `${member} was declared dead`),
     ...(ring.hasMetForeignMember ? ['the ring has merged'] : []),
   ];
   return { hazard, wasRemoved: true, harms };

@@ -40,7 +40,7 @@ t.test('only a ring that needs its fences is lowered, one stage at a time, and g
     finishRemovers(world, ['node1', 'node2']);
     const removal = await runHook(world, 'remove');
     await world.sleep(60 * SECOND_MS);
-    const losses = [agents, logs].flatMap((ring) => [...gapsIn(ring.look().fenced, 0), ...ring.look().fenced.givenUp]);
+    const losses = [agents, logs].flatMap((ring) => [...gapsIn(ring.look().fenced, 0), ...ring.declaredDead()]);
     return { lowering: await lowering, steps, stages, removal, losses, left: [stagesOf(agents), agents.status()] };
   });
   const warning = /^WARNING: prod\.agents: The ring needs its fences, because its apps set no cluster label\./;

@@ -36,6 +36,7 @@ export class StageModel {
   #unsettled: (ManualStep | undefined)[] = [undefined];
   #isConfigurationSpreading = false;
   #mayHavePartialStepDown = false;
+  readonly #stagesInRound = new Set<Stage>();
 
   constructor(values: ConfiguredStage | undefined, defaultStage: ConfiguredStage) {
     if (values !== undefined) this.#configured.set('values', values);
@@ -131,6 +132,19 @@ export class StageModel {
     // The other fences stay within one stage of the annotated pod.
     const beside = STAGES[STAGES.indexOf(own) + 1];
     return rangeOf([isAnnotated ? own : (lowestOf([ofRing.lowest, beside]) as Stage)]);
+  }
+
+  /** The stages that the ring was asked to be at, at this call and the others since the round began. Fences may still be at any of them. */
+  stagesInRound(): readonly Stage[] {
+    for (const { lowest, highest } of [this.allowedStages(true), this.ringStages()])
+      this.#stagesInRound.add(lowest).add(highest);
+    return [...this.#stagesInRound];
+  }
+
+  /** Forgets the stages of the last round that are below `reached`. Without it, forgets all. */
+  startRound(reached?: Stage): void {
+    for (const stage of this.#stagesInRound)
+      if (reached === undefined || isBelow(stage, reached)) this.#stagesInRound.delete(stage);
   }
 
   /** The steps that may be in force after `step`. */
