@@ -23,11 +23,6 @@ export class FaultLog {
     return this.#faults;
   }
 
-  /** The faults that have not ended, and that touch the ring or a node. */
-  activeFor(name: string): readonly Fault[] {
-    return this.#faults.filter(({ untilMs, ring = name }) => untilMs === Number.POSITIVE_INFINITY && ring === name);
-  }
-
   /** The fault lasts until the returned function is called. */
   begin(injection: Injection): () => void {
     const fault = { ...injection, fromMs: this.#clock.nowMs, untilMs: Number.POSITIVE_INFINITY };
@@ -49,7 +44,7 @@ export class FaultLog {
 
   /** `stages` are those that someone has asked the ring to be at in this round. */
   recordStages(ring: string, stages: readonly Stage[]): void {
-    if (stages.includes('observe')) this.forRound({ kind: 'open', ring });
+    if (stages.includes('observe')) this.forRound({ kind: 'at_observe', ring });
     if (stages.some((stage) => stage !== 'enforce')) this.forRound({ kind: 'below_enforce', ring });
   }
 

@@ -50,8 +50,10 @@ t.test('a foreign member is one harm for each time that it is listed', async (t)
   t.strictSame(take(), ['foreign heir-0 0-3000', 'foreign heir-0 5000-5000', 'leftover heir-0 6000-7000']);
 });
 
-t.test('a member leaks once to each foreign ring', async (t) => {
-  const { recorder, take } = start();
+t.test('a leak that spreads in the foreign ring is one harm', async (t) => {
+  const { recorder, sampleFor, take } = start();
   for (const observer of [B, HEIR, run('heir-1')]) recorder.recordJoin(A, observer);
-  t.strictSame(take(), ['leaked logs-0 0-0']);
+  sampleFor(31, [B]);
+  recorder.recordJoin(A, run('heir-2'));
+  t.strictSame(take(), ['leaked logs-0 0-0', 'leaked logs-0 31000-31000']);
 });

@@ -2,6 +2,9 @@
 
 import { type Harm, type HarmKind, type Member, OUTSIDE_AFTER_MS } from './harms.ts';
 
+/** A member list reaches all members of a ring within one push/pull interval. */
+const SPREAD_MS = 30_000;
+
 /** One start of an app, and the name of its member. */
 export interface Run extends Member {
   readonly name: string;
@@ -114,7 +117,7 @@ export class HarmRecorder {
     const key = `${kind} ${member.name} ${kind === 'leaked' ? observer.ring : observer.name}`;
     const latest = this.#latest.get(key);
     // The members of a foreign ring tell each other, which is no further leak.
-    if (latest !== undefined && kind === 'leaked') return;
+    if (latest !== undefined && kind === 'leaked' && this.#apps.nowMs - latest.fromMs <= SPREAD_MS) return;
     if (latest !== undefined && latest.untilMs >= this.#sampledMs) {
       latest.untilMs = this.#apps.nowMs;
       return;

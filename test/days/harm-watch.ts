@@ -97,8 +97,9 @@ export class NodeHarmWatch implements Apps {
     this.#deaths = [];
     for (const death of deaths) {
       const answer = answers.find(({ run }) => run.name === death.member);
-      const observer = answers.find(({ run }) => run.pod === death.observerPod)?.run;
-      if (answer === undefined || observer?.ring !== answer.run.ring) continue;
+      const observer =
+        [...this.#runs.values()].findLast(({ pod }) => pod === death.observerPod) ?? this.#runOf(death.observerPod);
+      if (answer === undefined || observer.ring !== answer.run.ring) continue;
       if (answer.askedMs >= death.atMs) this.recorder.recordDeath(answer.run, observer, death.atMs);
       else this.#deaths.push(death);
     }
@@ -108,7 +109,9 @@ export class NodeHarmWatch implements Apps {
   #tableOf({ run, table, askedMs }: Answer): RunTable {
     const instances = Object.entries(table.heartbeats ?? {});
     const beating = instances.flatMap(([id, atS]) => (askedMs - atS * 1_000 <= HEARTBEAT_MAX_AGE_MS ? id : []));
-    const ingesters = [...this.#answers.values()].filter(({ table }) => table.heartbeats && !table.lacksInstance);
+    const ingesters = [...this.#answers.values()].filter(
+      (other) => other.run.ring === run.ring && other.table.heartbeats && !other.table.lacksInstance,
+    );
     const silent = ingesters.flatMap(({ run }) => (beating.includes(run.pod) ? [] : run.name));
     const members = table.alive.filter((name) => !silent.includes(name)).map((name) => this.#runOf(name));
     const onlyInstances = beating.filter((id) => !members.some(({ pod }) => pod === id));

@@ -109,9 +109,9 @@ t.test('at enforce, a reused address excuses no foreign member', async (t) => {
   const faults = [fault('address_reused'), fault('pods_linger', { node: 'node7' }), fault('network')];
   for (const merge of [harm('foreign', HEIR, A), harm('leaked', A, HEIR)]) {
     t.notOk(isExcused(merge, ...faults));
-    t.notOk(isExcused(merge, ...faults, fault('open', { ring: 'agents' })));
+    t.notOk(isExcused(merge, ...faults, fault('at_observe', { ring: 'agents' })));
     t.ok(isExcused(merge, ...faults, fault('below_enforce')));
-    t.ok(isExcused(merge, fault('open')));
+    t.ok(isExcused(merge, fault('at_observe')));
   }
 });
 
@@ -119,7 +119,7 @@ t.test('only a power cut or observe excuses a foreign hash ring instance that st
   const leftover = harm('leftover', HEIR, A);
   t.notOk(isExcused(leftover, fault('gateway_down'), fault('address_reused'), fault('below_enforce')));
   t.ok(isExcused(leftover, fault('power_cut', { node: 'node4' })));
-  t.ok(isExcused(leftover, fault('open')));
+  t.ok(isExcused(leftover, fault('at_observe')));
   t.notOk(isExcused(harm('foreign', HEIR, A), fault('power_cut')));
 });
 
@@ -146,6 +146,7 @@ t.test('a harm may last only while its cause does, and only if no fix can end it
   const inTwin = (pod: string) => harm('outside', member(pod), member('twin-logs-1'), 110, NEVER);
   t.equal(mustEnd('logs', [gap, inTwin('twin-logs-4')], []).length, 0);
   t.equal(mustEnd('logs', [gap, inTwin('twin-logs-2')], []).length, 1);
+  t.equal(mustEnd('logs', [{ ...gap, observer: B }, inTwin('twin-logs-4')], []).length, 1);
 });
 
 t.test("the manual's list of limits has the same rows", async (t) => {

@@ -49,7 +49,7 @@ export interface Harm extends Period {
  * - `pods_linger`: the API server lists the pods of a node that is gone.
  * - `network`: gossip is dropped by a firewall or a partition.
  * - `address_reused`: another ring's pod has got the address of a member.
- * - `open`, `below_enforce`: someone has asked for `observe`, or for any stage below `enforce`.
+ * - `at_observe`, `below_enforce`: someone has asked for `observe`, or for any stage below `enforce`.
  * - `stages_apart`: someone has forced these fences two stages away from the others.
  * - `tls`: the apps use TLS, and the fences have no certificates.
  * - `joint_start`: all members have started at once, so DNS may not have listed their peers yet.
@@ -60,7 +60,7 @@ export type FaultKind =
   | 'pods_linger'
   | 'network'
   | 'address_reused'
-  | 'open'
+  | 'at_observe'
   | 'below_enforce'
   | 'stages_apart'
   | 'power_cut'
@@ -100,9 +100,20 @@ export function judgeHarms(harms: readonly Harm[], injected: readonly Fault[], l
 
 /** Returns the faults for the ring's present harms that have to end. The others may last, because their causes do. */
 export function mustEnd(ring: string, present: readonly Harm[], injected: readonly Fault[]): readonly string[] {
-  const harms = present.filter((harm) => [ring, `twin-${ring}`].includes(oursIn(harm).ring));
+  const harms = harmsOf(ring, present);
   const lasting = LIMITS.filter(({ mayLast }) => mayLast);
   return judgeHarms(harms, injected, lasting).faults.map((fault) => fault.slice(`${ring}: `.length));
+}
+
+/** Whether a member is missing from the ring now that would not be without Ringfence. The status must then say "cut off". */
+export function isCutOffNow(ring: string, present: readonly Harm[], injected: readonly Fault[]): boolean {
+  const gaps = harmsOf(ring, present).filter(({ kind }) => kind === 'outside');
+  const unrelated = LIMITS.filter(({ page }) => page === undefined);
+  return judgeHarms(gaps, injected, unrelated).faults.length > 0;
+}
+
+function harmsOf(ring: string, harms: readonly Harm[]): readonly Harm[] {
+  return harms.filter((harm) => [ring, `twin-${ring}`].includes(oursIn(harm).ring));
 }
 
 /** One line of output for each limit. */

@@ -1,5 +1,5 @@
 import t from 'tap';
-import type { FaultKind } from './harms.ts';
+import type { FaultKind, Harm } from './harms.ts';
 import { type Circumstances, falseAlarmsIn, judge, remedyIn, type Side, type Sight, type Table } from './judge.ts';
 
 const NOW_S = 100;
@@ -25,11 +25,26 @@ function sight(fenced: Side, verdict: string, more: Partial<Sight['status']> = {
 
 function during(kinds: readonly FaultKind[], more: Partial<Circumstances> = {}): Circumstances {
   const injected = kinds.map((kind) => ({ kind, fromMs: 0, untilMs: Number.POSITIVE_INFINITY }));
-  return { injected, harms: [], isUndone: false, lacksKey: false, ...more };
+  return { ring: 'logs', injected, harms: [], isUndone: false, lacksKey: false, ...more };
 }
 
-const withLoss = (kinds: readonly FaultKind[] = [], isUndone = false) =>
-  during(kinds, { harms: ['LOST: logs-0 lacked logs-1'], isUndone });
+/** The observer lacks `pod`, and both have started before every fault. */
+function gap(observer: string, pod: string): Harm {
+  const facts = { ring: pod.replace(/-\d$/, ''), label: '', createdMs: 0, canWait: true, isFirstSandbox: true };
+  return {
+    kind: 'outside',
+    member: { ...facts, pod, node: 'node2', sandboxMs: -60_000 },
+    observer: { ...facts, pod: observer, node: 'node1', sandboxMs: -60_000 },
+    ringMembers: [],
+    haveMet: true,
+    fromMs: 1_000,
+    untilMs: Number.POSITIVE_INFINITY,
+  };
+}
+
+const LOSS = gap('logs-0', 'logs-1');
+const withLoss = (kinds: readonly FaultKind[] = [], isUndone = false) => during(kinds, { harms: [LOSS], isUndone });
+const LOSS_IN_BOTH = during([], { harms: [LOSS, gap('twin-logs-0', 'twin-logs-1')] });
 
 function outcome(seen: Sight, circumstances = during([])): string {
   const { faults } = judge(seen, circumstances);
@@ -47,10 +62,13 @@ t.test('a ring is whole if its members list each other, and their heartbeats arr
   t.strictSame([WHOLE, BROKEN, withInstances({ 'logs-1': NOW_S - 1 })].map(isWhole), [true, false, false]);
 });
 
-t.test('a loss that must end is untold until the ring says cut off', async (t) => {
+t.test('a loss is untold until the ring says cut off', async (t) => {
   t.equal(judge(sight(BROKEN, 'Unsure'), withLoss()).isLossUntold, true);
   t.equal(judge(sight(BROKEN, 'CutOff'), withLoss()).isLossUntold, false);
-  t.equal(judge(sight(BROKEN, 'Unsure'), during([])).isLossUntold, false, 'a limit lets it last');
+  t.equal(judge(sight(BROKEN, 'Unsure'), LOSS_IN_BOTH).isLossUntold, false, 'the twin has lost it too');
+  const untranslated = during(['gateway_down'], { harms: [{ ...LOSS, member: { ...LOSS.member, label: 'red' } }] });
+  t.equal(outcome(sight(BROKEN, 'CutOff'), untranslated), '', 'this limit lets the loss last');
+  t.equal(outcome(sight(BROKEN, 'NoMergeSeen'), untranslated), 'VERDICT', 'but it must be reported');
 });
 
 t.test('a remedy is followed only for an allowed loss that is called cut off', async (t) => {
@@ -76,7 +94,7 @@ t.test('a remedy is followed only for an allowed loss that is called cut off', a
 t.test('a ring is at observe only if someone has asked for that', async (t) => {
   const observing = sight(WHOLE, 'Isolated', { stage: 'observe' });
   t.equal(outcome(observing), 'FOREIGN');
-  t.equal(outcome(observing, during(['open'])), '');
+  t.equal(outcome(observing, during(['at_observe'])), '');
 });
 
 t.test('the verdict agrees with the tables in both directions', async (t) => {
@@ -85,7 +103,7 @@ t.test('the verdict agrees with the tables in both directions', async (t) => {
   t.equal(outcome(sight(WHOLE, 'Unsure'), during(['tls'])), '');
   t.equal(outcome(sight(BROKEN, 'CutOff'), withLoss()), 'LOST');
   t.equal(outcome(sight(BROKEN, 'Split'), withLoss()), 'LOST, VERDICT');
-  t.equal(outcome(sight(BROKEN, 'Split')), '');
+  t.equal(outcome(sight(BROKEN, 'Split'), LOSS_IN_BOTH), '');
   t.equal(outcome(sight(BROKEN, 'Isolated')), 'VERDICT');
   t.equal(outcome(sight(MERGED, 'Merged')), '');
   for (const verdict of ['Isolated', 'CutOff']) t.equal(outcome(sight(MERGED, verdict)), 'VERDICT', verdict);

@@ -1,6 +1,6 @@
 /** Whether a ring has settled, and whether its status agrees with the members' own tables. harms.ts judges the members. Pure. */
 import type { RingStatus } from '../../src/modes/leader/status.ts';
-import type { Fault, FaultKind } from './harms.ts';
+import { type Fault, type FaultKind, type Harm, isCutOffNow, mustEnd } from './harms.ts';
 
 /** What one member knows. */
 export interface Table {
@@ -40,10 +40,10 @@ export interface Sight {
 }
 
 export interface Circumstances {
-  /** The injected faults that have not ended. */
+  readonly ring: string;
   readonly injected: readonly Fault[];
-  /** The result of `mustEnd`. */
-  readonly harms: readonly string[];
+  /** The present harms of the ring and its twin. */
+  readonly harms: readonly Harm[];
   /** Whether what lasts for the round, such as a missing image, has been taken back. */
   readonly isUndone: boolean;
   /** Whether the gateways lack the ring's present key. */
@@ -54,7 +54,7 @@ export interface Judgement {
   /** Each begins with the promise that is broken: LOST, FOREIGN or VERDICT. */
   readonly faults: readonly string[];
   readonly isWhole: boolean;
-  /** The ring has lost a member that must return, and does not say "cut off". */
+  /** The ring has lost a member because of its fences, and does not say "cut off". */
   readonly isLossUntold: boolean;
   /** The loss is an allowed one, the ring says "cut off", and it is not for `auto` to end it. */
   readonly needsRemedy: boolean;
@@ -62,11 +62,13 @@ export interface Judgement {
 
 export function judge(sight: Sight, circumstances: Circumstances): Judgement {
   const { fenced, status, freshFromS } = sight;
-  const faults = [...circumstances.harms];
+  const { ring, harms, injected } = circumstances;
+  const faults = [...mustEnd(ring, harms, injected)];
+  const mustSayCutOff = isCutOffNow(ring, harms, injected);
   const isCutOff = status?.verdict === 'CutOff';
   const { living, remains } = foreignersIn(fenced, freshFromS);
 
-  if (status?.stage === 'observe' && !has(circumstances, 'open'))
+  if (status?.stage === 'observe' && !has(circumstances, 'at_observe'))
     faults.push('FOREIGN: the ring is at observe, and nobody has asked for that');
 
   faults.push(...idleFaultsIn(sight, circumstances));
@@ -77,7 +79,7 @@ export function judge(sight: Sight, circumstances: Circumstances): Judgement {
 
   const isLost = faults.some((fault) => fault.startsWith('LOST'));
   const ofWaiting = (fenced.waiting ?? []).length > 0 ? ['PodsWaiting'] : [];
-  const fitting = isLost ? ['CutOff'] : [...fittingVerdicts(sight, circumstances), ...ofWaiting];
+  const fitting = mustSayCutOff ? ['CutOff'] : [...fittingVerdicts(sight, circumstances), ...ofWaiting];
   if (!fitting.includes(status?.verdict ?? ''))
     faults.push(`VERDICT: it is ${status?.verdict}, and the members' tables say ${fitting.join(' or ')}`);
   const ready = readyOf(status);
@@ -92,7 +94,7 @@ export function judge(sight: Sight, circumstances: Circumstances): Judgement {
   return {
     faults,
     isWhole: gapsIn(fenced, freshFromS).length === 0,
-    isLossUntold: isLost && !isCutOff,
+    isLossUntold: mustSayCutOff && !isCutOff,
     needsRemedy: isLost && isCutOff && isAllowed,
   };
 }
@@ -126,7 +128,11 @@ function fittingVerdicts({ fenced, freshFromS }: Sight, circumstances: Circumsta
   return ['Isolated', 'NoMergeSeen', ...dead, ...(isBlind || remains.length > 0 ? ['Unsure'] : [])];
 }
 
-const has = ({ injected }: Circumstances, kind: FaultKind): boolean => injected.some((one) => one.kind === kind);
+/** Whether such a fault touches the ring or a node, and has not ended. */
+export function has({ ring, injected }: Circumstances, kind: FaultKind): boolean {
+  const active = injected.filter(({ untilMs }) => untilMs === Number.POSITIVE_INFINITY);
+  return active.some((fault) => fault.kind === kind && (fault.ring ?? ring) === ring);
+}
 
 export const readyOf = (status: Sight['status']) => status?.conditions.find(({ type }) => type === 'Ready');
 

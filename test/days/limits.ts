@@ -72,7 +72,7 @@ export const LIMITS: readonly Limit[] = [
     page: 'docs/start/concepts.md#stages',
     kinds: [...MERGES, 'leftover'],
     mayLast: true,
-    periods: (harm, { faults }) => touching(oursIn(harm), faults, 'open'),
+    periods: (harm, { faults }) => touching(oursIn(harm), faults, 'at_observe'),
   },
   {
     name: 'an app that starts before its fence is cut off',
@@ -172,7 +172,7 @@ export const LIMITS: readonly Limit[] = [
     kinds: LOSSES,
     mayLast: false,
     periods: ({ member }, { faults }) =>
-      overlaps(touching(member, faults, 'open'), touching(member, faults, 'address_reused')),
+      overlaps(touching(member, faults, 'at_observe'), touching(member, faults, 'address_reused')),
   },
   {
     name: 'members that start at once may never meet',
@@ -202,8 +202,10 @@ function unfenced(member: Member, faults: readonly Fault[]): readonly Period[] {
   let fencedMs = sandboxMs;
   for (const { fromMs, untilMs } of outages)
     if (fromMs <= fencedMs + FENCING_MS) fencedMs = Math.max(fencedMs, untilMs);
-  const wasOpen = touching(member, faults, 'open').some((one) => one.fromMs <= createdMs && createdMs <= one.untilMs);
-  const waitMs = canWait && !wasOpen ? WAIT_MAX_MS[isFirstSandbox ? 'first' : 'later'] : 0;
+  const wasAtObserve = touching(member, faults, 'at_observe').some(
+    (one) => one.fromMs <= createdMs && createdMs <= one.untilMs,
+  );
+  const waitMs = canWait && !wasAtObserve ? WAIT_MAX_MS[isFirstSandbox ? 'first' : 'later'] : 0;
   return fencedMs > sandboxMs + waitMs ? [withRecovery({ fromMs: sandboxMs + waitMs, untilMs: fencedMs })] : [];
 }
 
@@ -222,8 +224,10 @@ export function oursIn({ kind, member, observer }: Harm): Member {
   return kind === 'leaked' ? member : observer;
 }
 
-function isTwinOf(other: Harm, { kind, member }: Harm): boolean {
-  return other.kind === kind && other.member.pod === `twin-${member.pod}`;
+/** Chance decides which member declares a death first, so only a gap must have the same observer. */
+function isTwinOf(other: Harm, { kind, member, observer }: Harm): boolean {
+  const fitsObserver = kind === 'declared_dead' || other.observer.pod === `twin-${observer.pod}`;
+  return other.kind === kind && other.member.pod === `twin-${member.pod}` && fitsObserver;
 }
 
 function haveSameLabel({ member, observer }: Harm): boolean {

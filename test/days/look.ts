@@ -55,6 +55,9 @@ async function serfTable({ cluster }: World, pod: KubernetesObject): Promise<Tab
   const name = serfNames.get(containerOf(pod)) ?? ownName(pod.metadata.name, (await ask('info')).agent.name);
   serfNames.set(containerOf(pod), name);
   const { members } = (await ask('members')) as { members: { name: string; status: string }[] };
+  // The API server may still list the container, while another agent has its address.
+  if (!members.some(({ name: other, status }) => other === name && status === 'alive'))
+    throw new Error(`${name} no longer runs at ${pod.status.podIP}`);
   const named = (isAlive: boolean) =>
     members.filter(({ status }) => (status === 'alive') === isAlive).map((one) => one.name);
   return { pod: pod.metadata.name, name, alive: named(true), gone: named(false) };

@@ -250,8 +250,8 @@ async function recordLowering(world: World, pair: Pair, stage: Stage, scope: str
     world.faults.recordForcedStage({ ring, ...fences }, stage, model.stagesInRound());
   if (scope === 'pod') force({ pod: `${ring}-0` });
   if (scope === 'gateway') force({ node: (await world.runningGateways())[0]?.spec.nodeName });
-  for (const { kind, node } of scope === 'fleet' ? world.faults.activeFor(ring) : [])
-    if (kind === 'gateway_down' && node !== undefined) force({ node });
+  const outages = world.faults.all.filter(({ kind, untilMs }) => kind === 'gateway_down' && untilMs > world.nowMs);
+  if (scope === 'fleet') for (const { node = '' } of outages) force({ node });
   if (scope === 'pod') model.annotatePod(stage);
   else model.recordPossibleStep({ direction: 'down', stage });
   pair.recordFaults();

@@ -8,7 +8,7 @@ import type { Stage } from '../../src/core/policy/stage.ts';
 import { PATIENCE_MS, problemsAfterWaiting, sleep } from '../kubernetes/rig/nodes/cluster.ts';
 import { type Day, printDay, printRound, type Round } from './draw.ts';
 import { NodeHarmWatch } from './harm-watch.ts';
-import { countByLimit, judgeHarms, mustEnd } from './harms.ts';
+import { countByLimit, judgeHarms } from './harms.ts';
 import { type Circumstances, falseAlarmsIn, isSpoilt, judge, readyOf, remedyIn, type Sight } from './judge.ts';
 import { keepEvidence, look } from './look.ts';
 import { perform } from './operations.ts';
@@ -37,6 +37,8 @@ interface Watch {
   hasFailed: boolean;
   sight?: Sight;
 }
+
+const newWatch = (pair: Pair): Watch => ({ pair, wasBroken: false, isUndone: false, hasFailed: false });
 
 export class Player {
   readonly #t: Test;
@@ -128,6 +130,7 @@ export class Player {
       await this.#report(pair.name, faults, undefined);
     };
     await Promise.all(this.#world.pairs.filter(({ hasTls, size }) => !hasTls && size > 1).map(arrive));
+    await this.#judgeHarms(this.#world.pairs.map(newWatch));
     const summary = `${this.#t.name}: ${this.#played.flat().length} operations, ${this.#findings} findings`;
     for (const line of [summary, ...countByLimit(this.#excused)]) say(line);
   }
@@ -138,13 +141,13 @@ export class Player {
     for (const pair of pairs) pair.model.startRound((await pair.status())?.stage);
     faults.endRound();
     for (const pair of pairs) pair.recordFaults();
-    return pairs.map((pair) => ({ pair, wasBroken: false, isUndone: false, hasFailed: false }));
+    return pairs.map(newWatch);
   }
 
   #circumstancesOf({ pair, isUndone }: Watch): Circumstances {
     const { faults } = this.#world;
-    const harms = mustEnd(pair.name, this.#harms.recorder.present, faults.all);
-    return { injected: faults.activeFor(pair.name), harms, isUndone, lacksKey: pair.lacksKey };
+    const harms = this.#harms.recorder.present;
+    return { ring: pair.name, injected: faults.all, harms, isUndone, lacksKey: pair.lacksKey };
   }
 
   /** Looks until the ring has settled or the time is over. Where a loss is allowed and the ring says "cut off", follows each printed remedy once. */

@@ -141,10 +141,12 @@ export class StageModel {
     return [...this.#stagesInRound];
   }
 
-  /** Forgets the stages of the last round that are below `reached`. Without it, forgets all. */
+  /** Forgets the stages of the last round. If the ring may still be on its way up, `reached` is its stage now. */
   startRound(reached?: Stage): void {
-    for (const stage of this.#stagesInRound)
-      if (reached === undefined || isBelow(stage, reached)) this.#stagesInRound.delete(stage);
+    const former = [...this.#stagesInRound];
+    this.#stagesInRound.clear();
+    if (reached === undefined) return;
+    for (const stage of former) this.#stagesInRound.add(isBelow(stage, reached) ? reached : stage);
   }
 
   /** The steps that may be in force after `step`. */

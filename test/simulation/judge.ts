@@ -5,12 +5,12 @@ import { foreignersIn, readyOf, type Sight } from '../days/judge.ts';
 import type { SimulatedRing } from './ring.ts';
 
 /**
- * Each fault begins with STAGE or STATUS. While a gateway is down, its fences cannot move and no step goes up, so call this only once all run. `wasOpen` is
+ * Each fault begins with STAGE or STATUS. While a gateway is down, its fences cannot move and no step goes up, so call this only once all run. `wasAtObserve` is
  * true if the ring was at `observe` in this round.
  */
-export function judgeStages(ring: SimulatedRing, wasOpen: boolean): readonly string[] {
+export function judgeStages(ring: SimulatedRing, wasAtObserve: boolean): readonly string[] {
   // Without a second member nothing shows that a step up is safe. After a merge at `observe`, someone has to separate the rings first.
-  const canAdvance = ring.size > 1 && !(wasOpen && ring.hasMetForeignMember);
+  const canAdvance = ring.size > 1 && !(wasAtObserve && ring.hasMetForeignMember);
   const faults = stageFaults(ring, canAdvance);
   return faults.length > 0 ? faults : statusFaults(ring, canAdvance);
 }

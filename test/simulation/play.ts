@@ -3,8 +3,17 @@
 import { createHash } from 'node:crypto';
 import { highestOf, type Stage } from '../../src/core/policy/stage.ts';
 import type { HarmRecorder } from '../days/harm-recorder.ts';
-import { judgeHarms, mustEnd } from '../days/harms.ts';
-import { type Circumstances, falseAlarmsIn, isSpoilt, judge, readyOf, remedyIn, type Sight } from '../days/judge.ts';
+import { judgeHarms } from '../days/harms.ts';
+import {
+  type Circumstances,
+  falseAlarmsIn,
+  has,
+  isSpoilt,
+  judge,
+  readyOf,
+  remedyIn,
+  type Sight,
+} from '../days/judge.ts';
 import { AllowanceWatch } from './allowance-watch.ts';
 import { Cluster } from './cluster.ts';
 import { HarmWatch } from './harm-watch.ts';
@@ -160,10 +169,10 @@ class RoundPlayer {
       // The round's end starts the missing gateway, and the ring must be whole after that.
       const lacksGateway = !judgesStages && !this.#isUndone;
       const circumstances = this.#circumstancesOf(ring);
-      const wasOpen = circumstances.injected.some(({ kind }) => kind === 'open');
+      const wasAtObserve = has(circumstances, 'at_observe');
       const judgement = judge(sight, circumstances);
       // A ring that is excused for a gap cannot advance.
-      const stageFaults = judgesStages && judgement.isWhole ? judgeStages(ring, wasOpen) : [];
+      const stageFaults = judgesStages && judgement.isWhole ? judgeStages(ring, wasAtObserve) : [];
       faults = [...judgement.faults, ...stageFaults];
       const stages = ring.fences().map(({ stage }) => stage);
       const state = `${stages.join(' ')}, ${sight.status?.verdict}, ${knownDeaths} declared dead, ${faults.length} faults`;
@@ -210,8 +219,8 @@ class RoundPlayer {
 
   #circumstancesOf({ name }: SimulatedRing): Circumstances {
     const { faults } = this.#cluster;
-    const harms = mustEnd(name, this.#harms.present, faults.all);
-    return { injected: faults.activeFor(name), harms, isUndone: this.#isUndone, lacksKey: false };
+    const harms = this.#harms.present;
+    return { ring: name, injected: faults.all, harms, isUndone: this.#isUndone, lacksKey: false };
   }
 }
 

@@ -11,6 +11,10 @@ export const PROGRAM_VARIABLE = 'RINGFENCE_PROGRAM';
 /** The start of a command that any gateway can run. The other commands say on which node to run them. */
 const RING_COMMAND = /(?<!kubectl )(?:kubectl exec -n \S+ ds\/\S+ -- )?\bringfence (?=rejoin |stage \w+ --fleet )/g;
 
+/** The plugin's flags that select the cluster. Those that select the installation follow them. */
+const CLUSTER_FLAGS = /^kubectl ringfence(.*?)(?: -n \S+)?(?: --release \S+)?$/s;
+const POD_COMMAND = /\bkubectl(?= exec -n \S+ POD -- )/g;
+
 /** Says where to run such a command, unless it is a kubectl command. */
 export const IN_ANY_GATEWAY = " in any gateway's pod";
 
@@ -23,9 +27,13 @@ export function execProgram(namespace: string, daemonSet: string): string {
   return `kubectl exec -n ${namespace} ds/${daemonSet} -- ringfence`;
 }
 
-/** Makes the commands in `text` start with `program`. */
+/** Makes the commands in `text` start with `program`. A command for one gateway gets only its cluster. */
 export function withProgram(text: string, program: string): string {
-  return text.replace(RING_COMMAND, () => `${program} `).replace(IN_ANY_GATEWAY, '');
+  const clusterFlags = CLUSTER_FLAGS.exec(program)?.[1] ?? '';
+  return text
+    .replace(RING_COMMAND, () => `${program} `)
+    .replace(POD_COMMAND, () => `kubectl${clusterFlags}`)
+    .replace(IN_ANY_GATEWAY, '');
 }
 
 /** Applies `withProgram` to every string in JSON data. */

@@ -69,9 +69,10 @@ function explain(cause: Cause, reading: RingReading, nodes: readonly string[] = 
   const raise = (stage: Stage, where: string) => {
     const args = `stage ${stage} --force ${ring}`;
     if (nodes.length === 0) return `"ringfence ${args}" ${where}`;
-    const program = podProgram(reading.gatewayNamespace ?? 'NAMESPACE');
-    const each = nodes.length === 1 ? 'node' : 'each of the nodes';
-    return `"${program} ${args}", where POD is the gateway's pod on ${each} ${nameList(nodes)}`;
+    const { gatewayNamespace } = reading;
+    const pod = `the gateway's pod on ${nodes.length === 1 ? 'node' : 'each of the nodes'} ${nameList(nodes)}`;
+    if (gatewayNamespace === undefined) return `"ringfence ${args}" in ${pod}`;
+    return `"${podProgram(gatewayNamespace)} ${args}", where POD is ${pod}`;
   };
   switch (cause.code) {
     case 'unfenced':

@@ -20,6 +20,13 @@ t.test("a kubectl command is not said to run in a gateway's pod", async (t) => {
   t.equal(withProgram("Run this in any gateway's pod:", PLUGIN), 'Run this:');
 });
 
+t.test("a command for one gateway goes to the plugin's cluster", async (t) => {
+  const text = 'kubectl exec -n system POD -- ringfence stage accept --force';
+  const wanted = "kubectl --context '$&' exec -n system POD -- ringfence stage accept --force";
+  for (const program of [PLUGIN, `${PLUGIN} -n system --release fence`]) t.equal(withProgram(text, program), wanted);
+  for (const program of [EXEC, 'kubectl ringfence -n system']) t.equal(withProgram(text, program), text);
+});
+
 t.test('other commands stay as they are', async (t) => {
   for (const text of [
     '"ringfence stage accept --force --ring a" on node b',

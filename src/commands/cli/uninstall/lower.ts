@@ -107,7 +107,8 @@ async function lowerRing(
   const stages = gateways.flatMap(fencesOf).flatMap((one) => (one.starting ? [] : one.stage));
   const isPassed = stages.some((one) => isBelow(one, stage)) && !stages.some((one) => isBelow(stage, one));
   if (first === undefined || fence === undefined || isPassed) return;
-  const target = ({ node, admin }: RunningGateway) => ({ node, name: node, admin });
+  // Each has just responded, so both gateways of a node must confirm.
+  const target = ({ node, admin }: RunningGateway) => ({ node, name: node, admin, isServing: true });
   const fleet: FleetRing = {
     admin: first.admin,
     fence: fence.name,
