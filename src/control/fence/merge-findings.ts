@@ -40,7 +40,9 @@ export function mergeWarningsOf(fence: FenceState, nowMs: number): readonly Merg
     // These warnings have no grace period, so they can precede the listing of a new pod of ours.
     if (isFromOtherRing && gossip.ownPods.mayInclude({ name, address: ip, firstMs: sinceMs, lastMs: nowMs }, nowMs))
       return true;
-    if (!isFromOtherRing && fence.adoption.admission.wasRecentlyListed(ip)) return true;
+    const { admission } = fence.adoption;
+    // Without the API server, every new pod of ours is unlisted. It is then reported only as not on the allowlist.
+    if (!isFromOtherRing && (admission.wasRecentlyListed(ip) || !admission.arePodsCurrent())) return true;
     const isUnusable = isHostLocal(ip) || fence.adoption.own.has(ip) || ip === gossip.appAddress();
     if (kind === 'member') {
       if (gossip.member(name)?.mayHaveLeft) return true;

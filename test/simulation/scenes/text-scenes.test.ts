@@ -42,6 +42,8 @@ const SCENES: Readonly<Record<string, string>> = {
   'a gateway that missed the emergency command follows it, although the other one has restarted': `
     lose-image 2 then command logs observe fleet 1 forced then lose-gateway 1 killed;
     expect logs observe`,
+  'a gateway without the API server does not suspect a new pod of ours': `
+    partition 1 api 60 then partition 1 api 20, wait 1 then scale agents 4`,
   'a slow command does not undo the emergency command that has overtaken it': `
     lose-gateway 2 frozen,
     wait 15 then command logs accept fleet 1 forced,
