@@ -30,6 +30,10 @@ export class Cluster {
     return [...this.#rings.values()];
   }
 
+  recordStages(): void {
+    for (const { name, model } of this.rings) this.faults.recordStages(name, model.stagesInRound());
+  }
+
   ring(name: RingName): SimulatedRing {
     return this.#rings.get(name) as SimulatedRing;
   }

@@ -51,8 +51,8 @@ export class HarmWatch implements Apps {
   }
 
   #sample(): void {
-    const { world, rings, faults } = this.#cluster;
-    for (const ring of rings) faults.recordStages(ring.name, ring.model.stagesInRound());
+    const { world, rings } = this.#cluster;
+    this.#cluster.recordStages();
     const running = rings.flatMap(({ groups }) => groups).flatMap((group) => this.runningIn(group));
     this.recorder.sample(running.map((observer) => this.#tableOf(observer)));
     world.process.after(SAMPLE_MS, () => this.#sample());

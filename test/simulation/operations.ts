@@ -236,6 +236,7 @@ export async function perform(round: RoundState, sequences: SceneRound): Promise
       for (const operation of sequence) {
         world.log('scene', printOperation(operation));
         await performOne(round, operation);
+        round.cluster.recordStages();
       }
     }),
   );

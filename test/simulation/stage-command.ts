@@ -29,7 +29,7 @@ export async function runStageCommand(round: RoundState, ring: SimulatedRing, co
     running.overlaps = true;
   }
   round.commands.add(running);
-  if (stage === 'observe') round.cluster.faults.forRound({ kind: 'at_observe', ring: ring.name });
+  round.cluster.faults.recordStages(ring.name, [stage]);
   if (force) for (const one of nodesForcedApart(round, command)) recordForcedStage(round, ring, stage, { node: one });
   const { isOk, output } = await world.gateway(node).runStageCommand(stage, { ring: ring.id, fleet, force });
   round.commands.delete(running);

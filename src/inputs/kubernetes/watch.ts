@@ -118,17 +118,18 @@ async function* listPages<T>(
   } while (next !== '');
 }
 
-/** For each client, when its watches next retry their first lists. */
-const firstListRetryMs = new WeakMap<KubernetesApi, number>();
+/** For each client, when its watches next retry. */
+const nextRetryMs = new WeakMap<KubernetesApi, number>();
 
 /**
- * Returns a random delay of up to `maxMs`, which ends at the same time for all watches of `api`. A gateway uses its
- * cached pods until several lists have arrived. With separate delays, it would always wait for the longest one.
+ * Returns a random delay of up to `maxMs`, which ends at the same time for all watches of `api`. A gateway combines
+ * several watches. With separate delays, it would wait for the longest one at startup, and would mix current and stale
+ * objects after an outage.
  */
-function firstListDelayMs(api: KubernetesApi, nowMs: number, maxMs: number): number {
-  const plannedMs = (firstListRetryMs.get(api) ?? nowMs) - nowMs;
+function retryDelayMs(api: KubernetesApi, nowMs: number, maxMs: number): number {
+  const plannedMs = (nextRetryMs.get(api) ?? nowMs) - nowMs;
   const delayMs = plannedMs > 0 && plannedMs <= maxMs ? plannedMs : Math.random() * maxMs;
-  firstListRetryMs.set(api, nowMs + delayMs);
+  nextRetryMs.set(api, nowMs + delayMs);
   return delayMs;
 }
 
@@ -228,7 +229,7 @@ function createSingleWatch<T extends { readonly uid: string }>(
     // clients reconnect at the same moment after the API server restarts.
     const backoffMs = backoff.next();
     const pauseMs = lastedMs >= WATCH_SECONDS * 1_000 ? 0 : backoffMs;
-    const jitterMs = isSynced ? Math.random() * pauseMs : firstListDelayMs(api, clock.now(), pauseMs);
+    const jitterMs = pauseMs === 0 ? 0 : retryDelayMs(api, clock.now(), pauseMs);
     cancel = clock.after(waitMs + jitterMs, () => void round());
   };
 

@@ -244,6 +244,20 @@ t.test('the first lists of one client are retried together', async (t) => {
   t.strictSame(paths.sort(), ['/api/v1/namespaces/logs/pods', '/api/v1/namespaces/traces/pods']);
 });
 
+t.test('the watches of one client resume together after an outage', async (t) => {
+  const { next, isQuiet, clock } = startWatch(['traces', 'logs']);
+  for (const request of [await next(), await next()]) request.answer(list([], '1'));
+  const counts: number[] = [];
+  for (let failures = 0; failures < 6; failures++) {
+    const requests = [];
+    while (!(await isQuiet())) requests.push(await next());
+    counts.push(requests.length);
+    for (const request of requests) request.fail(new ApiError('refuses connections'));
+    while (await isQuiet()) await clock.pass(100);
+  }
+  t.strictSame(counts, [2, 2, 2, 2, 2, 2]);
+});
+
 t.test('a pod that two selectors fit is known once, and stays until neither does', async (t) => {
   const { next, watch, known } = startWatch([], ['app=tempo', 'part-of=ring']);
   const [tempo, ring] = [await next(), await next()];
