@@ -1,7 +1,9 @@
-/** A force-deleted pod's app keeps running for a moment. Its responses must not keep its address on the allowlist. */
+/** The address of a deleted pod leaves the allowlist, even if an app still gossips there. */
 import { existsSync, readFileSync } from 'node:fs';
+import { setTimeout as sleep } from 'node:timers/promises';
 import t from 'tap';
 import type { Status } from '../../src/control/api/status.ts';
+import { LONG_STALL_MS } from '../../src/proxy/transparent/thread/loop.ts';
 import { copyDist } from '../lab/dist.ts';
 import { ADMIN_PORT, startGateway } from '../lab/gateway.ts';
 import { createLab } from '../lab/lab.ts';
@@ -35,4 +37,37 @@ t.test("a deleted pod is rejected in a fence's first minute, while stored member
 
   await setPods(survivor, deleted);
   await until('a listed pod joins again', async () => (await deleted.join(survivor)).ok);
+});
+
+t.test('after a stall, a queued connection is checked against the pods that exist then', { skip }, async (t) => {
+  const lab = createLab({ name: 'gw-stalled' });
+  const dist = copyDist();
+  t.teardown(() => lab.close().then(dist.remove));
+  const start = (name: string) => startAgent(lab, lab.addHost(name), 'ipv4');
+  const [member, heir, newcomer] = await Promise.all([start('member'), start('heir'), start('newcomer')]);
+  const gateway = await startGateway(lab.addHost('node'), dist, { stage: 'accept' });
+  const podOf = ({ host, name }: Agent) => ({
+    host,
+    name,
+    release: 'red',
+    node: host === member.host ? 'node' : 'far',
+  });
+  await gateway.setPods([member, heir].map(podOf));
+  await until('the fence is ready', async () => {
+    const { fences } = (await gateway.get('/api/v1/status')) as Status;
+    return fences[0]?.stage === 'accept' && gateway.isReady();
+  });
+
+  process.kill(gateway.process().pid, 'SIGSTOP');
+  await gateway.setPods([member, newcomer].map(podOf));
+  await sleep(LONG_STALL_MS - 1_000);
+  const joins = Promise.all([heir.join(member), newcomer.join(member)]);
+  await sleep(2_000);
+  process.kill(gateway.process().pid, 'SIGCONT');
+
+  t.strictSame(
+    (await joins).map(({ ok }) => ok),
+    [false, true],
+  );
+  t.strictSame(await member.members(), { member: 'alive', newcomer: 'alive' });
 });

@@ -11,6 +11,7 @@ import { createPacketGate, type PacketGate, passedPacket } from '../../../src/pr
 import { NodeSocket } from '../../../src/proxy/tcp/node-sockets.ts';
 import { createStreams, type Streams } from '../../../src/proxy/tcp/streams.ts';
 import type { Timers } from '../../../src/proxy/timers.ts';
+import { CATCH_UP_MS, LONG_STALL_MS } from '../../../src/proxy/transparent/thread/loop.ts';
 import { dial, type Listener } from './network.ts';
 import type { SimulatedProcess } from './process.ts';
 import { GOSSIP_PORT, type Sandbox } from './sandbox.ts';
@@ -48,7 +49,19 @@ export class MemoryPath implements DataPath {
   }
 
   get isResponsive(): boolean {
-    return !this.#isStopped && this.process.isRunning;
+    return !this.#isStopped && this.process.isRunning && this.#pauseLeftMs() <= 0;
+  }
+
+  /** After a long stall, the engine's loop gives the main thread time to update the rules. */
+  #pauseLeftMs(): number {
+    const { fromMs, untilMs } = this.process.lastFreeze;
+    return untilMs - fromMs >= LONG_STALL_MS ? untilMs + CATCH_UP_MS - this.process.clock.now() : 0;
+  }
+
+  #afterPause(act: () => void): void {
+    const leftMs = this.#pauseLeftMs();
+    if (leftMs > 0) this.process.after(leftMs, act);
+    else act();
   }
 
   /** The stage by which it treats gossip. */
@@ -85,7 +98,7 @@ export class MemoryPath implements DataPath {
       if (direction === 'outbound') this.#sandbox.send(GOSSIP_PORT, remote, passedPacket(gate));
       else this.#sandbox.deliver(GOSSIP_PORT, Buffer.from(passedPacket(gate)), remote);
     };
-    pass(() => () => pass());
+    this.#afterPause(() => pass(() => () => pass()));
   }
 
   /** Takes a connection that the rules have redirected. */
@@ -101,8 +114,11 @@ export class MemoryPath implements DataPath {
     return {
       process,
       accept: (socket) => {
-        if (this.#isStopped) socket.resetAndDestroy();
-        else this.#streams.accept(new NodeSocket(socket.pause()), { direction, peer, dial: dialOtherSide });
+        socket.pause();
+        this.#afterPause(() => {
+          if (this.#isStopped) socket.resetAndDestroy();
+          else this.#streams.accept(new NodeSocket(socket), { direction, peer, dial: dialOtherSide });
+        });
       },
     };
   }

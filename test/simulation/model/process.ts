@@ -31,6 +31,8 @@ export class SimulatedProcess {
   /** What it has written to standard output. */
   output = '';
   #state: 'running' | 'frozen' | 'dead' = 'running';
+  #frozenMs = 0;
+  #lastFreeze = { fromMs: 0, untilMs: 0 };
   /** The events that became due while it was frozen. */
   #postponed: ScheduledEvent[] = [];
   readonly #exitHandlers = new Set<() => void>();
@@ -93,13 +95,21 @@ export class SimulatedProcess {
     this.#exitHandlers.clear();
   }
 
+  /** The last freeze that has ended, by the process's clock. */
+  get lastFreeze(): { readonly fromMs: number; readonly untilMs: number } {
+    return this.#lastFreeze;
+  }
+
   freeze(): void {
-    if (this.isRunning) this.#state = 'frozen';
+    if (!this.isRunning) return;
+    this.#state = 'frozen';
+    this.#frozenMs = this.clock.now();
   }
 
   resume(): void {
     if (this.#state !== 'frozen') return;
     this.#state = 'running';
+    this.#lastFreeze = { fromMs: this.#frozenMs, untilMs: this.clock.now() };
     // An earlier event may cancel a later one, so `act` is read only when it is due.
     for (const event of this.#postponed) this.after(0, () => event.act?.());
     this.#postponed = [];

@@ -44,6 +44,9 @@ const SCENES: Readonly<Record<string, string>> = {
     expect logs observe`,
   'a gateway without the API server does not suspect a new pod of ours': `
     partition 1 api 60 then partition 1 api 20, wait 1 then scale agents 4`,
+  'a gateway that was frozen keeps out the new owner of an address at accept': `
+    stage logs accept spec;
+    lose-gateway 1 frozen, wait 1 then recycle logs 1 plain`,
   'a slow command does not undo the emergency command that has overtaken it': `
     lose-gateway 2 frozen,
     wait 15 then command logs accept fleet 1 forced,

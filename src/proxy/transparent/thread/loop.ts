@@ -14,6 +14,14 @@ const DATA_WORD = EPOLL_DATA_AT / 4;
 /** How many rounds of deferred calls run in one iteration of the loop. Each round may defer further calls. */
 const DEFER_ROUNDS_MAX = 8;
 
+/** A turn that begins this long after the previous one follows a stall of the whole process. */
+export const LONG_STALL_MS = 5_000;
+/**
+ * How long the events wait after such a stall. Connections from unknown peers have queued up meanwhile, and the main
+ * thread needs a moment to learn which pods were deleted. The kernel fallback keeps forwarding the members' gossip.
+ */
+export const CATCH_UP_MS = 300;
+
 export interface Watched {
   /**
    * Called when the descriptor is ready. `events` combines EPOLLIN, EPOLLOUT, EPOLLERR, EPOLLHUP and EPOLLRDHUP. Must
@@ -102,15 +110,24 @@ export class Loop {
     this.#toNext.push(deferred);
   }
 
-  /** Waits for events, at most `waitMs`. Then handles events, timers and deferred calls. */
-  turn(waitMs: number): void {
+  /**
+   * Waits for events, at most `waitMs`. Then handles events, timers and deferred calls. After a long stall, it first
+   * waits for CATCH_UP_MS, and calls `catchUp`.
+   */
+  turn(waitMs: number, catchUp?: () => void): void {
     const fromLast = this.#toNext;
     this.#toNext = [];
     const nextMs = this.timers.nextMs();
     const untilTimer = nextMs === undefined ? waitMs : Math.max(0, Math.ceil(nextMs - performance.now()));
     const timeoutMs = this.#deferred.length + fromLast.length > 0 ? 0 : Math.min(waitMs, untilTimer);
     const count = this.#calls.epollWait(this.#epoll, this.#eventsAt, EVENTS_MAX, timeoutMs);
+    const previousMs = this.#nowMs;
     this.#nowMs = performance.now();
+    if (catchUp !== undefined && this.#nowMs - previousMs >= LONG_STALL_MS) {
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, CATCH_UP_MS);
+      this.#nowMs = performance.now();
+      catchUp();
+    }
     for (let i = 0; i < count; i++) {
       const at = i * EVENT_WORDS;
       const entry = this.#entries[this.#words[at + DATA_WORD] as number];

@@ -61,9 +61,10 @@ class EngineWorker {
   /** Runs the loop until a `stop` message arrives. */
   run(): void {
     const { loop } = this.#thread;
+    const catchUp = () => this.#readMessages();
     this.#readMessages();
     while (!this.#stopped) {
-      loop.turn(this.#waitMs());
+      loop.turn(this.#waitMs(), catchUp);
       // An iteration may handle only one datagram, and polling for messages costs as much as that datagram. So poll
       // only if the main thread has woken the loop, or if it is time to publish the fences' status.
       const isDue = loop.now() - this.#publishedMs >= PUBLISH_MS;
