@@ -26,6 +26,7 @@ function faultsOf(code: string, text: string, changes: Partial<Moment> = {}): st
     wholeSinceMs: NOW_MS,
     gatewaysUpSinceMs: 0,
     mayCutOff: false,
+    hasUnfencedMember: false,
     ...changes,
   }).join('\n');
 }
@@ -75,5 +76,6 @@ t.test('whole tables rule out a split, a merge and a member that is cut off', as
 t.test('a firewall is neither a fence nor a wrong address', async (t) => {
   matches(t, faultsOf('cut_off', 'logs-1', { block: TCP_BLOCK }), /a firewall drops the gossip/);
   t.equal(faultsOf('cut_off', 'logs-1', { block: TCP_BLOCK, mayCutOff: true }), '');
+  t.equal(faultsOf('cut_off', 'logs-1', { wholeSinceMs: 0, hasUnfencedMember: true }), '');
   matches(t, faultsOf('wrong_address', 'logs-1', { block: TCP_BLOCK }), /advertises its own address/);
 });

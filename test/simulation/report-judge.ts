@@ -59,6 +59,8 @@ export interface Moment {
   readonly block: Block | undefined;
   /** Since when every table has listed all members as alive, and no foreign member. */
   readonly wholeSinceMs: number;
+  /** Whether a member runs without a fence. Some fences may then block it, while others keep it in all tables. */
+  readonly hasUnfencedMember: boolean;
   /** Since when all gateways have run and have reached the API server. */
   readonly gatewaysUpSinceMs: number;
   /** Whether an operation of this round can make a fence reject the ring's own members. */
@@ -108,6 +110,7 @@ function whyFalse(finding: Finding, moment: Moment): string | undefined {
   if (finding.code === 'wrong_address') return 'every member advertises its own address';
   if (finding.code === 'cut_off' && block !== undefined && block.endedMs === undefined && !mayCutOff)
     return 'a firewall drops the gossip, not a fence';
+  if (finding.code === 'cut_off' && moment.hasUnfencedMember) return undefined;
   if (TABLE_CODES.includes(finding.code) && nowMs - wholeSinceMs >= WHOLE_MS)
     return `the tables have been whole for ${seconds(nowMs - wholeSinceMs)}`;
   return undefined;

@@ -13,6 +13,7 @@ import { hasLasted, judgeSignals } from './signal-judge.ts';
 
 /** As often as the leader asks the gateways. */
 const SAMPLE_MS = 5_000;
+const REPORT_LAG_MS = 6 * SAMPLE_MS;
 
 /** These can lower a ring's stage, or leave a new member without a fence, for which `auto` lowers it. */
 const LOWERING_KINDS: readonly SceneKind[] = [...STAGE_KINDS, 'lose-image', 'join-node'];
@@ -30,6 +31,7 @@ export class ReportWatch {
   readonly #cluster: Cluster;
   readonly #round: SceneRound;
   readonly #wholeSinceMs = new Map<SimulatedRing, number>();
+  readonly #unfencedMs = new Map<SimulatedRing, number>();
   readonly #stages = new Map<AppPod, Stage>();
   #gateways: readonly (SimulatedProcess | undefined)[] = [];
   #gatewaysUpSinceMs = 0;
@@ -64,6 +66,7 @@ export class ReportWatch {
         nowMs: world.nowMs,
         reports: reportsOn(ring, sight, overviews),
         wholeSinceMs: this.#trackTables(ring, sight),
+        hasUnfencedMember: this.#trackFences(ring),
         symptoms: ring.symptoms,
         block: ring.lastBlock,
         gatewaysUpSinceMs: this.#gatewaysUpSinceMs,
@@ -103,6 +106,15 @@ export class ReportWatch {
     const sinceMs = isWhole ? Math.max(this.#wholeSinceMs.get(ring) ?? nowMs, lastSuspicionMs) : nowMs;
     this.#wholeSinceMs.set(ring, sinceMs);
     return sinceMs;
+  }
+
+  /** Whether a member has run without a fence within the time that a report may lag. */
+  #trackFences(ring: SimulatedRing): boolean {
+    const { nowMs } = this.#cluster.world;
+    const pods = ring.indices.flatMap((index) => ring.podsAt(index).slice(0, 1));
+    if (pods.some(({ member, sandbox }) => member !== undefined && !sandbox?.hasRules))
+      this.#unfencedMs.set(ring, nowMs);
+    return nowMs - (this.#unfencedMs.get(ring) ?? Number.NEGATIVE_INFINITY) < REPORT_LAG_MS;
   }
 
   /** Call it after `#trackTables`. The ring keeps the record, because a signal can outlast a round. */
