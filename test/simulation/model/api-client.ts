@@ -88,7 +88,7 @@ export class ApiClient implements WritableApi {
     const { resource, namespace } = parsePath(path);
     const node = this.#node;
     const stream = new WatchStream(this.#process, (event) => {
-      if (resource === 'pods') this.#recordPodEvent(event);
+      if (resource === 'pods') this.#recordPodEvent(event, query);
     });
     const unwatch = server.watch(Number(query['resourceVersion']), (change: Change) => {
       const event = change.resource === resource ? eventOf(change, namespace, query) : undefined;
@@ -129,8 +129,10 @@ export class ApiClient implements WritableApi {
   }
 
   /** A pod that has only been relabelled also leaves a watch as DELETED. That is not recorded as a deletion. */
-  #recordPodEvent({ type, object }: WatchEvent): void {
-    if (type === 'BOOKMARK') return;
+  #recordPodEvent({ type, object }: WatchEvent, query: Query): void {
+    // Each watch lags on its own, and the allowlist does not come from the watch of the node's pods.
+    const mayBeAhead = query['fieldSelector'] !== undefined && this.#node.watchLags.has('pods');
+    if (type === 'BOOKMARK' || mayBeAhead) return;
     const pod = object as ApiObject;
     const { namespace, name, uid } = pod.metadata;
     const exists = this.#route.server.get({ resource: 'pods', namespace, name })?.metadata.uid === uid;
