@@ -16,11 +16,12 @@ export const LOST_PINGS = { count: 4, spanMs: 20_000 } as const;
  */
 export const LOST_PING_KEPT_MS = 120_000;
 /**
- * The next datagram normally ends a run. But while the member's fence is down, its datagrams bypass our fence. So a run
- * also stops counting once the retries have paused for `intervals` times their average interval, and at least `minMs`.
+ * The next datagram normally ends a run. But while the member's fence is down, its datagrams bypass our fence, and an
+ * app does not ping a member that it has declared dead. So a run also ends once the retries have paused for `intervals`
+ * times their average interval, and at least `minMs`.
  * memberlist pings each member once per shuffled round, so two pings are less than two average intervals apart.
  */
-const RETRIES_ENDED = { intervals: 3, minMs: 20_000 } as const;
+const RETRIES_ENDED = { intervals: 3, minMs: LOST_PINGS.spanMs / 2 } as const;
 
 /** The pings that were retried over TCP since the last datagram arrived. */
 interface Run {
@@ -68,7 +69,7 @@ export class LostDatagrams {
   pinged({ kind, transport, peer: { address }, atMs }: FrameSource): void {
     if (kind !== 'stream' || transport !== 'native') return;
     const extended = (run: Run | undefined): Run =>
-      run === undefined || atMs - run.lastMs > LOST_PING_KEPT_MS
+      run === undefined || atMs - run.lastMs > LOST_PING_KEPT_MS || haveRetriesEnded(run, atMs)
         ? { count: 1, firstMs: atMs, lastMs: atMs, firstStreamMs: 0, streamMs: 0, unanswered: 1 }
         : { ...run, count: run.count + 1, lastMs: atMs, unanswered: run.unanswered + 1 };
     this.#runs.put(address, { ...extended(this.#runs.get(address)), address }, false);
@@ -90,7 +91,7 @@ export class LostDatagrams {
 
 function haveRetriesEnded({ count, firstMs, lastMs }: Run, nowMs: number): boolean {
   const intervalMs = (lastMs - firstMs) / (count - 1);
-  return nowMs - lastMs > Math.max(RETRIES_ENDED.minMs, RETRIES_ENDED.intervals * intervalMs);
+  return count > 1 && nowMs - lastMs > Math.max(RETRIES_ENDED.minMs, RETRIES_ENDED.intervals * intervalMs);
 }
 
 function recordStream(run: Run, atMs: number): void {

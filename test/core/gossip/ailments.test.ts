@@ -16,11 +16,11 @@ function ring() {
   const from = (address: string) => ({ atMs, peer: { address, port: 7946 } });
   return {
     gossip,
-    /** The app repeats a ping over TCP, and 10 s pass. */
-    repeatPing(address: string, change: object = {}, isAnswered = true) {
+    /** The app repeats a ping over TCP, and `pauseMs` pass. */
+    repeatPing(address: string, change: object = {}, isAnswered = true, pauseMs = 10_000) {
       gossip.message(appFrame({ ...from(address), kind: 'stream', ...change }), ping('other', 'app'));
       if (isAnswered) gossip.frame(appFrame({ ...from(address), kind: 'stream', answer: true }), undefined);
-      atMs += 10_000;
+      atMs += pauseMs;
     },
     datagram: (address: string) => gossip.frame(frame(from(address)), undefined),
     lost: (afterMs = 0) => gossip.lostDatagrams.all(atMs + afterMs),
@@ -55,6 +55,12 @@ t.test(
     t.strictSame(lost(20_001), []);
   },
 );
+
+t.test('the time in which the app did not ping a member does not count', async (t) => {
+  const { repeatPing, lost } = ring();
+  for (const pauseMs of [1_000, 1_000, 19_000, 1_000, 1_000]) repeatPing('10.0.0.1', {}, true, pauseMs);
+  t.strictSame(lost(), []);
+});
 
 t.test('an outage of both protocols does not count as time in which only TCP worked', async (t) => {
   const { repeatPing, lost } = ring();
