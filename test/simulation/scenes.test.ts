@@ -24,7 +24,7 @@ t.test('without gateways a recycled address merges two rings, and the judge says
     readScene('cluster 2 none, uninstall then recycle logs 1 knocking; roll logs'),
     '1',
   );
-  matches(t, faults.join('\n'), /^logs: FOREIGN: the ring has heir-of-logs-/m);
+  matches(t, faults.join('\n'), /^logs: FOREIGN: logs-0 listed heir-of-logs-\d+ at the end of the round/m);
   matches(t, faults.join('\n'), /^logs: FOREIGN: logs-0 listed heir-of-logs-\d+ from /m);
   matches(t, faults.join('\n'), /^logs: FOREIGN: the foreign member heir-of-logs-\d+ learned of logs-0 at /m);
   matches(t, faults.join('\n'), /^logs: VERDICT: it is \w+, and the members' tables say Merged/m);

@@ -19,7 +19,10 @@ function warnedAfterDeletion(...newcomers: ReturnType<typeof alive>[]): (afterMs
   gossip.node(frame({ atMs: DELETED_MS, kind: 'stream' }), row('old', 'alive', ADDRESS));
   for (const newcomer of newcomers) gossip.message(frame({ atMs: DELETED_MS }), newcomer);
   return (afterMs: number): string[] => {
-    const admission = { wasRecentlyListed: (address: string) => address === ADDRESS && afterMs < GRACE_MS };
+    const admission = {
+      arePodsCurrent: () => true,
+      wasRecentlyListed: (address: string) => address === ADDRESS && afterMs < GRACE_MS,
+    };
     const { fence } = fenceState({ inspection: { gossip }, adoption: { admission } });
     return mergeWarningsOf(fence, DELETED_MS + afterMs).map(({ name }) => name);
   };
