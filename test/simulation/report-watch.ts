@@ -127,7 +127,9 @@ export class ReportWatch {
     const { living, remains } = foreignersIn(fenced, 0);
     const isBlocked = lastBlock !== undefined && lastBlock.endedMs === undefined;
     const isLasting = hasLasted(recent[0]?.atMs ?? 0, recent.at(-1)?.atMs ?? 0);
-    if (isBlocked || isLasting || living.length + remains.length > 0) problems.troubledMs = nowMs;
+    const labels = new Set(fenced.tables.map(({ name }) => this.#cluster.world.appRuns.get(name)?.label));
+    const isSplitByLabel = isIncomplete && labels.size > 1;
+    if (isBlocked || isLasting || isSplitByLabel || living.length + remains.length > 0) problems.troubledMs = nowMs;
     if (this.#has(ring, TAMPERING_KINDS)) problems.tamperedMs = nowMs;
     return problems;
   }

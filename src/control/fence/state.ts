@@ -97,7 +97,10 @@ export interface FenceState {
   readonly tls: Pick<FenceTls, 'notAfterMs' | 'problem'>;
   readonly adoption: {
     readonly machine: StageMachine;
-    readonly admission: Pick<FenceAdmission, 'sources' | 'expected' | 'namedBy' | 'wasRecentlyListed'>;
+    readonly admission: Pick<
+      FenceAdmission,
+      'sources' | 'expected' | 'namedBy' | 'wasRecentlyListed' | 'arePodsCurrent'
+    >;
     readonly evidence: AdoptionEvidence;
     /**
      * The addresses that DNS or the API server lists, but that have no alive member. Empty while the fence does not

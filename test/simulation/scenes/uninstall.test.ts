@@ -11,7 +11,7 @@ import { finishRemovers, runHook } from '../uninstall-hook.ts';
 
 const READY = 'The fences are ready to be removed.';
 
-const stagesOf = (ring: SimulatedRing) => [...new Set(ring.fences().map(({ stage }) => stage))].join();
+const stagesOf = (ring: SimulatedRing) => [...new Set(ring.fences().map(({ stage }) => stage))].sort().join();
 const hostOf = (world: World, node: string) => world.gateway(node).process?.host as Host;
 
 /** Resolves with the ring's successive stages until `work` has settled. */
@@ -45,7 +45,12 @@ t.test('only a ring that needs its fences is lowered, one stage at a time, and g
   });
   const warning = /^WARNING: prod\.agents: The ring needs its fences, because its apps set no cluster label\./;
   matches(t, seen.lowering, { code: 0, lines: [warning, READY] });
-  t.strictSame(seen.steps, ['enforce', 'label', 'accept', 'observe']);
+  // The gateways get each request up to a millisecond apart.
+  const isBetween = (stages: string) => ['enforce,label', 'accept,label', 'accept,observe'].includes(stages);
+  t.strictSame(
+    seen.steps.filter((stages) => !isBetween(stages)),
+    ['enforce', 'label', 'accept', 'observe'],
+  );
   t.strictSame(seen.stages, ['observe', 'enforce'], 'auto does not advance the ring again');
   t.strictSame(seen.removal, { code: 0, lines: ['The nftables rules were removed on every node.'] });
   t.strictSame([seen.losses, seen.left], [[], ['', undefined]]);
