@@ -6,16 +6,16 @@ import type { Fault, FaultKind } from './harms.ts';
 
 type Injection = Omit<Fault, 'fromMs' | 'untilMs'>;
 
-export interface Clock {
+export interface TimeSource {
   readonly nowMs: number;
 }
 
 export class FaultLog {
-  readonly #clock: Clock;
+  readonly #clock: TimeSource;
   readonly #faults: (Injection & { readonly fromMs: number; untilMs: number })[] = [];
   #ofRound: { readonly injection: Injection; end(): void }[] = [];
 
-  constructor(clock: Clock) {
+  constructor(clock: TimeSource) {
     this.#clock = clock;
   }
 

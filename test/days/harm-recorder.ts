@@ -2,8 +2,8 @@
 
 import { type Harm, type HarmKind, type Member, OUTSIDE_AFTER_MS } from './harms.ts';
 
-/** A member list reaches all members of a ring within one push/pull interval. */
-const SPREAD_MS = 30_000;
+/** A member list reaches all members of a ring within this time. */
+const PUSH_PULL_INTERVAL_MS = 30_000;
 
 /** One start of an app, and the name of its member. */
 export interface Run extends Member {
@@ -50,9 +50,14 @@ export class HarmRecorder {
     return this.#present;
   }
 
-  /** The members of the ring that were declared dead since `take`, once for each time. */
-  deathsIn(ring: string): readonly Member[] {
-    return this.#harms.flatMap(({ kind, member }) => (kind === 'declared_dead' && member.ring === ring ? member : []));
+  /** The deaths in the ring since `take`. */
+  deathsIn(ring: string): readonly Harm[] {
+    return this.#harms.filter(({ kind, member }) => kind === 'declared_dead' && member.ring === ring);
+  }
+
+  /** The deaths within the last push/pull interval. A member that keeps flapping always has one. */
+  recentDeathsIn(ring: string): readonly Harm[] {
+    return this.deathsIn(ring).filter(({ fromMs }) => this.#apps.nowMs - fromMs <= PUSH_PULL_INTERVAL_MS);
   }
 
   /** Returns the harms since the last call. One that goes on is recorded again. */
@@ -117,7 +122,7 @@ export class HarmRecorder {
     const key = `${kind} ${member.name} ${kind === 'leaked' ? observer.ring : observer.name}`;
     const latest = this.#latest.get(key);
     // The members of a foreign ring tell each other, which is no further leak.
-    if (latest !== undefined && kind === 'leaked' && this.#apps.nowMs - latest.fromMs <= SPREAD_MS) return;
+    if (latest !== undefined && kind === 'leaked' && this.#apps.nowMs - latest.fromMs <= PUSH_PULL_INTERVAL_MS) return;
     if (latest !== undefined && latest.untilMs >= this.#sampledMs) {
       latest.untilMs = this.#apps.nowMs;
       return;

@@ -108,8 +108,13 @@ export function mustEnd(ring: string, present: readonly Harm[], injected: readon
 /** Whether a member is missing from the ring now that would not be without Ringfence. The status must then say "cut off". */
 export function isCutOffNow(ring: string, present: readonly Harm[], injected: readonly Fault[]): boolean {
   const gaps = harmsOf(ring, present).filter(({ kind }) => kind === 'outside');
+  return isCausedByFences(gaps, injected);
+}
+
+/** Whether one of the harms would not have happened without Ringfence. */
+export function isCausedByFences(harms: readonly Harm[], injected: readonly Fault[]): boolean {
   const unrelated = LIMITS.filter(({ page }) => page === undefined);
-  return judgeHarms(gaps, injected, unrelated).faults.length > 0;
+  return judgeHarms(harms, injected, unrelated).faults.length > 0;
 }
 
 function harmsOf(ring: string, harms: readonly Harm[]): readonly Harm[] {

@@ -25,7 +25,7 @@ function sight(fenced: Side, verdict: string, more: Partial<Sight['status']> = {
 
 function during(kinds: readonly FaultKind[], more: Partial<Circumstances> = {}): Circumstances {
   const injected = kinds.map((kind) => ({ kind, fromMs: 0, untilMs: Number.POSITIVE_INFINITY }));
-  return { ring: 'logs', injected, harms: [], isUndone: false, lacksKey: false, ...more };
+  return { ring: 'logs', injected, harms: [], recentDeaths: [], isUndone: false, lacksKey: false, ...more };
 }
 
 /** The observer lacks `pod`, and both have started before every fault. */
@@ -69,6 +69,13 @@ t.test('a loss is untold until the ring says cut off', async (t) => {
   const untranslated = during(['gateway_down'], { harms: [{ ...LOSS, member: { ...LOSS.member, label: 'red' } }] });
   t.equal(outcome(sight(BROKEN, 'CutOff'), untranslated), '', 'this limit lets the loss last');
   t.equal(outcome(sight(BROKEN, 'NoMergeSeen'), untranslated), 'VERDICT', 'but it must be reported');
+});
+
+t.test('a flapping member counts as cut off between two deaths, unless the network is the cause', async (t) => {
+  const recentDeaths = [{ ...LOSS, kind: 'declared_dead', untilMs: LOSS.fromMs } as const];
+  t.equal(outcome(sight(WHOLE, 'CutOff'), during([], { recentDeaths })), '');
+  t.equal(outcome(sight(WHOLE, 'CutOff'), during(['network'], { recentDeaths })), 'VERDICT');
+  t.equal(outcome(sight(WHOLE, 'CutOff')), 'VERDICT');
 });
 
 t.test('a remedy is followed only for an allowed loss that is called cut off', async (t) => {

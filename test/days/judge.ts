@@ -1,6 +1,6 @@
 /** Whether a ring has settled, and whether its status agrees with the members' own tables. harms.ts judges the members. Pure. */
 import type { RingStatus } from '../../src/modes/leader/status.ts';
-import { type Fault, type FaultKind, type Harm, isCutOffNow, mustEnd } from './harms.ts';
+import { type Fault, type FaultKind, type Harm, isCausedByFences, isCutOffNow, mustEnd } from './harms.ts';
 
 /** What one member knows. */
 export interface Table {
@@ -44,6 +44,8 @@ export interface Circumstances {
   readonly injected: readonly Fault[];
   /** The present harms of the ring and its twin. */
   readonly harms: readonly Harm[];
+  /** A member that is cut off in one direction is declared dead and returns in turn, so the tables are whole at times. */
+  readonly recentDeaths: readonly Harm[];
   /** Whether what lasts for the round, such as a missing image, has been taken back. */
   readonly isUndone: boolean;
   /** Whether the gateways lack the ring's present key. */
@@ -79,7 +81,8 @@ export function judge(sight: Sight, circumstances: Circumstances): Judgement {
 
   const isLost = faults.some((fault) => fault.startsWith('LOST'));
   const ofWaiting = (fenced.waiting ?? []).length > 0 ? ['PodsWaiting'] : [];
-  const fitting = mustSayCutOff ? ['CutOff'] : [...fittingVerdicts(sight, circumstances), ...ofWaiting];
+  const ofDeath = isCausedByFences(circumstances.recentDeaths, injected) ? ['CutOff'] : [];
+  const fitting = mustSayCutOff ? ['CutOff'] : [...fittingVerdicts(sight, circumstances), ...ofWaiting, ...ofDeath];
   if (!fitting.includes(status?.verdict ?? ''))
     faults.push(`VERDICT: it is ${status?.verdict}, and the members' tables say ${fitting.join(' or ')}`);
   const ready = readyOf(status);

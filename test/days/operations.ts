@@ -3,11 +3,11 @@ import { isBelow, type Stage } from '../../src/core/policy/stage.ts';
 import { NODES, type NodeNumber, problemsAfterWaiting, sleep, waitUntil } from '../kubernetes/rig/nodes/cluster.ts';
 import { untilReplaced, type Version } from '../kubernetes/rig/nodes/gateways.ts';
 import type { KubernetesObject } from '../kubernetes/rig/tools.ts';
+import type { ConfiguredStage } from '../simulation/stage-model.ts';
 import { containerOf, isRunning, listPods, nodeOf, podsPath, signal } from './api.ts';
 import type { Kind, RingKind, Round } from './draw.ts';
 import { heirOf, type Pair, stageAnnotation } from './pair.ts';
 import { say } from './progress.ts';
-import type { ConfiguredStage } from './stage-model.ts';
 import { newKey, type World } from './world.ts';
 
 /** Longer than the leader's Lease lasts, and shorter than the liveness probe waits. */

@@ -2,10 +2,10 @@
 import type { RingStatus } from '../../src/modes/leader/status.ts';
 import { sleep, waitUntil } from '../kubernetes/rig/nodes/cluster.ts';
 import { type Component, GOSSIP_PORT, labelsOf, portsOf, TEMPO } from '../lab/chart-shapes.ts';
+import { type ConfiguredStage, StageModel } from '../simulation/stage-model.ts';
 import { APPS, type RingName } from './draw.ts';
 import { componentOf, firstSizeOf, idlePodsOf } from './layout.ts';
 import type { Template } from './pods.ts';
-import { type ConfiguredStage, StageModel } from './stage-model.ts';
 import type { World } from './world.ts';
 
 /** As `minReadySeconds`: a new pod is in its Service's DNS record before the next one starts. */

@@ -8,7 +8,7 @@ import type { Stage } from '../../src/core/policy/stage.ts';
 import { PATIENCE_MS, problemsAfterWaiting, sleep } from '../kubernetes/rig/nodes/cluster.ts';
 import { type Day, printDay, printRound, type Round } from './draw.ts';
 import { NodeHarmWatch } from './harm-watch.ts';
-import { countByLimit, judgeHarms } from './harms.ts';
+import { countByLimit, judgeHarms, mustEnd } from './harms.ts';
 import { type Circumstances, falseAlarmsIn, isSpoilt, judge, readyOf, remedyIn, type Sight } from './judge.ts';
 import { keepEvidence, look } from './look.ts';
 import { perform } from './operations.ts';
@@ -146,8 +146,15 @@ export class Player {
 
   #circumstancesOf({ pair, isUndone }: Watch): Circumstances {
     const { faults } = this.#world;
-    const harms = this.#harms.recorder.present;
-    return { ring: pair.name, injected: faults.all, harms, isUndone, lacksKey: pair.lacksKey };
+    const { recorder } = this.#harms;
+    return {
+      ring: pair.name,
+      injected: faults.all,
+      harms: recorder.present,
+      recentDeaths: recorder.recentDeathsIn(pair.name),
+      isUndone,
+      lacksKey: pair.lacksKey,
+    };
   }
 
   /** Looks until the ring has settled or the time is over. Where a loss is allowed and the ring says "cut off", follows each printed remedy once. */
@@ -172,7 +179,8 @@ export class Player {
       if (faults.length > judged.faults.length) break;
       untoldSinceMs = isLossUntold ? (untoldSinceMs ?? Date.now()) : undefined;
       if (untoldSinceMs !== undefined && Date.now() - untoldSinceMs > TOLD_WITHIN_MS) break;
-      const state = `${faults.length} ${isWhole} ${this.#harms.recorder.deathsIn(watch.pair.name).length}`;
+      const deaths = mustEnd(watch.pair.name, this.#harms.recorder.deathsIn(watch.pair.name), this.#world.faults.all);
+      const state = `${faults.length} ${isWhole} ${deaths.length}`;
       if (state !== steady.state) steady = { state, sinceMs: Date.now() };
       if (faults.length === 0 && Date.now() - steady.sinceMs >= (isWhole ? STEADY_MS : STEADY_BROKEN_MS)) {
         watch.wasBroken ||= !isWhole;

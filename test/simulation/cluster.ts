@@ -2,10 +2,10 @@
 
 import type { RingName } from '../days/draw.ts';
 import { FaultLog } from '../days/fault-log.ts';
-import { type ConfiguredStage, StageModel } from '../days/stage-model.ts';
 import type { World } from './model/world.ts';
 import { SimulatedRing } from './ring.ts';
 import { RINGS } from './scene.ts';
+import { type ConfiguredStage, StageModel } from './stage-model.ts';
 
 /** The kubelets update a mounted ConfigMap at different times, within this time. */
 const VALUES_DELAY_MAX_MS = 10_000;

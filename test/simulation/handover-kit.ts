@@ -3,11 +3,11 @@
 import { printFleet } from '../../src/commands/cli/status/fleet.ts';
 import type { RingName } from '../days/draw.ts';
 import { gapsIn } from '../days/judge.ts';
-import { StageModel } from '../days/stage-model.ts';
 import type { Host } from './model/network.ts';
 import { SimulatedProcess } from './model/process.ts';
 import { World } from './model/world.ts';
 import { SimulatedRing } from './ring.ts';
+import { StageModel } from './stage-model.ts';
 
 export const SECOND_MS = 1_000;
 

@@ -2,7 +2,6 @@
 
 import { isBelow, type Stage } from '../../src/core/policy/stage.ts';
 import { printOperation } from '../days/draw.ts';
-import type { ConfiguredStage } from '../days/stage-model.ts';
 import type { GatewayPod } from './model/gateway.ts';
 import { block, stall } from './network-faults.ts';
 import { joinNode, loseNode, partition } from './node-churn.ts';
@@ -11,6 +10,7 @@ import type { SimulatedRing } from './ring.ts';
 import type { RoundState } from './round.ts';
 import type { SceneKind, SceneOperation, SceneRound } from './scene.ts';
 import { recordForcedStage, runStageCommand } from './stage-command.ts';
+import type { ConfiguredStage } from './stage-model.ts';
 
 /** Longer than the leader's Lease lasts. */
 const OUTAGE_MS = 20_000;

@@ -3,17 +3,8 @@
 import { createHash } from 'node:crypto';
 import { highestOf, type Stage } from '../../src/core/policy/stage.ts';
 import type { HarmRecorder } from '../days/harm-recorder.ts';
-import { judgeHarms } from '../days/harms.ts';
-import {
-  type Circumstances,
-  falseAlarmsIn,
-  has,
-  isSpoilt,
-  judge,
-  readyOf,
-  remedyIn,
-  type Sight,
-} from '../days/judge.ts';
+import { judgeHarms, mustEnd } from '../days/harms.ts';
+import { type Circumstances, falseAlarmsIn, has, isSpoilt, judge, readyOf, remedyIn } from '../days/judge.ts';
 import { AllowanceWatch } from './allowance-watch.ts';
 import { Cluster } from './cluster.ts';
 import { HarmWatch } from './harm-watch.ts';
@@ -159,11 +150,10 @@ class RoundPlayer {
     const followed = new Set<string>();
     let steady = { state: '', sinceMs: world.nowMs };
     let faults: readonly string[] = [];
-    let knownDeaths = ring.declaredDead().length;
     while (world.nowMs < untilMs + (faults.length === 0 ? STEADY_BROKEN_MS : 0)) {
       await world.sleep(POLL_MS);
-      const sight = withRecentDeaths(ring.look(), ring.declaredDead().slice(knownDeaths));
-      knownDeaths = ring.declaredDead().length;
+      const sight = ring.look();
+      const deaths = mustEnd(ring.name, this.#harms.deathsIn(ring.name), this.#cluster.faults.all).length;
       const falseAlarms = falseAlarmsIn(sight);
       if (falseAlarms.length > 0) return falseAlarms;
       // The round's end starts the missing gateway, and the ring must be whole after that.
@@ -175,7 +165,7 @@ class RoundPlayer {
       const stageFaults = judgesStages && judgement.isWhole ? judgeStages(ring, wasAtObserve) : [];
       faults = [...judgement.faults, ...stageFaults];
       const stages = ring.fences().map(({ stage }) => stage);
-      const state = `${stages.join(' ')}, ${sight.status?.verdict}, ${knownDeaths} declared dead, ${faults.length} faults`;
+      const state = `${stages.join(' ')}, ${sight.status?.verdict}, ${deaths} deaths that must not recur, ${faults.length} faults`;
       if (state !== steady.state) {
         steady = { state, sinceMs: world.nowMs };
         world.log('judge', `${ring.name}: ${[state, ...faults].join('; ')}`);
@@ -219,22 +209,16 @@ class RoundPlayer {
 
   #circumstancesOf({ name }: SimulatedRing): Circumstances {
     const { faults } = this.#cluster;
-    const harms = this.#harms.present;
-    return { ring: name, injected: faults.all, harms, isUndone: this.#isUndone, lacksKey: false };
+    const recorder = this.#harms;
+    return {
+      ring: name,
+      injected: faults.all,
+      harms: recorder.present,
+      recentDeaths: recorder.recentDeathsIn(name),
+      isUndone: this.#isUndone,
+      lacksKey: false,
+    };
   }
-}
-
-/**
- * A member that is cut off in one direction can be declared dead and return between two polls. So if the ring reports a cut-off, the members that were declared
- * dead since the last poll count as missing.
- */
-function withRecentDeaths(sight: Sight, dead: readonly string[]): Sight {
-  if (sight.status?.verdict !== 'CutOff') return sight;
-  const tables = sight.fenced.tables.map((table) => ({
-    ...table,
-    alive: table.alive.filter((name) => name === table.name || !dead.includes(name)),
-  }));
-  return { ...sight, fenced: { ...sight.fenced, tables } };
 }
 
 function named(ring: SimulatedRing, faults: readonly string[]): readonly string[] {

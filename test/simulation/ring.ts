@@ -7,12 +7,12 @@ import { type RingStatus, readStatus } from '../../src/modes/leader/status.ts';
 import { RING_NAMES, type RingName } from '../days/draw.ts';
 import type { Side, Sight, Table } from '../days/judge.ts';
 import { firstSizeOf, idlePodsOf } from '../days/layout.ts';
-import type { StageModel } from '../days/stage-model.ts';
 import type { ObjectKey } from './model/api-server.ts';
 import type { ClusterNode } from './model/node.ts';
 import { AppPod } from './model/pod.ts';
 import type { World } from './model/world.ts';
 import type { Block, Symptom } from './report-judge.ts';
+import type { StageModel } from './stage-model.ts';
 
 const STAGE_ANNOTATION = 'ringfence.dev/stage';
 /** As `minReadySeconds`. */

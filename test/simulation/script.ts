@@ -3,9 +3,9 @@
 import { STAGES, type Stage } from '../../src/core/policy/stage.ts';
 import type { RingName } from '../days/draw.ts';
 import { foreignersIn, gapsIn } from '../days/judge.ts';
-import { StageModel } from '../days/stage-model.ts';
 import { World } from './model/world.ts';
 import { SimulatedRing } from './ring.ts';
+import { StageModel } from './stage-model.ts';
 
 const POLL_MS = 100;
 const TIMEOUT_MS = 300_000;

@@ -2,10 +2,10 @@
 
 import { isBelow, STAGES, type Stage } from '../../src/core/policy/stage.ts';
 import type { Fault } from '../days/harms.ts';
-import type { ManualStep } from '../days/stage-model.ts';
 import type { GatewayPod } from './model/gateway.ts';
 import type { SimulatedRing } from './ring.ts';
 import type { RoundState } from './round.ts';
+import type { ManualStep } from './stage-model.ts';
 
 export interface StageCommand {
   readonly stage: Stage;

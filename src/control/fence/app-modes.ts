@@ -11,6 +11,7 @@
 
 import { Backoff } from '../../base/process/backoff.ts';
 import type { FrameSource } from '../../core/gossip/gossip.ts';
+import type { AppContact } from '../../core/gossip/open-joins.ts';
 import { type Contact, contactOf } from '../../core/gossip/open-joins.ts';
 import { isUnexpectedLabel } from '../../core/policy/learned-label.ts';
 import { escapeBytes } from '../../core/protocol/codec/text.ts';
@@ -18,7 +19,7 @@ import { appSeals } from '../../proxy/app.ts';
 import { LabelTrials, REFUSED_MS } from '../identity/app-label.ts';
 import { type LabelResponse, pingWithLabel } from '../probe/ping.ts';
 import { type ConnectionParts, keyringInUse, sendToApp } from './app-connection.ts';
-import type { AppContact, FenceParts, LabelVerifier } from './parts.ts';
+import type { FenceParts, LabelVerifier } from './parts.ts';
 import { applyRules, policyOf } from './rules.ts';
 
 const NO_LABEL = new Uint8Array(0);

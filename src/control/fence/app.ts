@@ -2,6 +2,7 @@
 
 import { appLabelMismatch } from '../../core/gossip/app-label.ts';
 import { isAliveOrSuspect, REAPED_MS } from '../../core/gossip/members.ts';
+import type { AppContact } from '../../core/gossip/open-joins.ts';
 import { readFrames } from '../../core/policy/counters.ts';
 import { appSealForm } from '../../core/policy/decide.ts';
 import type { LearnedLabel } from '../../core/policy/learned-label.ts';
@@ -13,7 +14,7 @@ import { mostUsedTransport } from '../probe/ping.ts';
 import { type PushPullAnswer, pushPull } from '../probe/push-pull.ts';
 import { createSingleFlight } from '../probe/shared-answers.ts';
 import { type ConnectionParts, keyringInUse, sendToApp } from './app-connection.ts';
-import type { App, AppContact, FenceParts } from './parts.ts';
+import type { App, FenceParts } from './parts.ts';
 
 /** How often the fence checks whether it can request the first member table, and after how many checks it stops. */
 const FIRST_TABLE = { everyMs: 1_000, checksMax: 30 } as const;

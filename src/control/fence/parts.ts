@@ -2,7 +2,7 @@
 
 import type { Clock } from '../../base/process/clock.ts';
 import type { DirectoryPod, PodDirectory } from '../../core/gossip/merge/pod-directory.ts';
-import type { Contact } from '../../core/gossip/open-joins.ts';
+import type { AppContact, Contact } from '../../core/gossip/open-joins.ts';
 import type { RingPorts } from '../../core/gossip/other-ports.ts';
 import type { Stage } from '../../core/policy/stage.ts';
 import type { PushPullNode } from '../../core/protocol/messages.ts';
@@ -99,9 +99,6 @@ export interface FenceEnv {
    */
   readonly starts?: ReadonlyMap<string, FenceStart>;
 }
-
-/** How to contact the app: the transport, and an address. The fence tries the IP family of that address first. */
-export type AppContact = Omit<Contact, 'atMs'>;
 
 /** The app behind a fence (app.ts). */
 export interface App {

@@ -1,8 +1,8 @@
 /**
- * Repairs two problems that can arise in the seconds before an app's fence starts. The app may have failed to join its
- * ring (identity/join-retries.ts), or another ring's members may have entered its member table
- * (identity/foreign-removal.ts). On request, the fence also reconnects the halves of a split ring (identity/rejoin.ts).
- * This file gives those modules access to the app, the app's peers and the fence's view of the ring.
+ * Repairs the app's member table. The app may lack members after a failed join or a network partition
+ * (identity/join-retries.ts), or may have met another ring before its fence started (identity/foreign-removal.ts). On
+ * request, the fence also reconnects the halves of any other split ring (identity/rejoin.ts). This file gives those
+ * modules access to the app, the app's peers and the fence's view of the ring.
  */
 
 import type { Contact } from '../../core/gossip/open-joins.ts';
@@ -108,13 +108,18 @@ export function composeRepairs(parts: Parts, adoption: FenceAdoption, watch: () 
       },
       renew: (address, atMs) => openJoins.renew(address, atMs),
     },
+    survivors() {
+      const addresses = identity.missing.survivors();
+      const transport = addresses.length > 0 ? parts.app.transport() : undefined;
+      return transport === undefined ? [] : addresses.map((address) => ({ address, transport, atMs: clock.now() }));
+    },
     toPeer,
     toApp,
     onJoined(name, address) {
       const who = `${escapeText(name)} ${address}`;
       parts.log(
         'info',
-        `retried a join with ${who} on the app's behalf, using a push/pull. The first attempt failed while either the app or that peer had no fence yet`,
+        `retried a join with ${who} on the app's behalf, using a push/pull. Both were running, but a failed join or a network partition had separated them`,
         {
           peer: address,
         },

@@ -6,7 +6,7 @@
 
 import type { Clock } from '../../base/process/clock.ts';
 import { BoundedTable } from '../../core/gossip/bounded.ts';
-import { type Contact, OPEN_JOIN_MS } from '../../core/gossip/open-joins.ts';
+import { type AppContact, OPEN_JOIN_MS } from '../../core/gossip/open-joins.ts';
 import { hexOf } from '../../core/protocol/codec/text.ts';
 import type { LabelResponse } from '../probe/ping.ts';
 
@@ -22,18 +22,16 @@ const REFUSED_MAX = 16;
  */
 export const TRIALS_MAX = 8;
 
-type TrialContact = Omit<Contact, 'atMs'>;
-
 export interface AppLabelOptions {
   readonly clock: Pick<Clock, 'now'>;
-  pingApp(label: Uint8Array, contact: TrialContact): Promise<LabelResponse>;
+  pingApp(label: Uint8Array, contact: AppContact): Promise<LabelResponse>;
   /** Resolves once the label is in effect. */
-  onAnswered(label: Uint8Array, contact: TrialContact): Promise<void>;
+  onAnswered(label: Uint8Array, contact: AppContact): Promise<void>;
 }
 
 interface Trial {
   readonly labels: readonly Uint8Array[];
-  readonly contact: TrialContact;
+  readonly contact: AppContact;
   /** When a frame last suggested the labels. */
   readonly suggestedMs: number;
   readonly isRetry?: true;
@@ -55,7 +53,7 @@ export class LabelTrials {
    * time, and concurrent calls with the same labels share one run. A call is ignored if TRIALS_MAX runs are already
    * active or queued. Never rejects.
    */
-  run(labels: readonly Uint8Array[], contact: TrialContact): Promise<void> {
+  run(labels: readonly Uint8Array[], contact: AppContact): Promise<void> {
     return this.#enqueue({ labels, contact, suggestedMs: this.#options.clock.now() });
   }
 
@@ -99,7 +97,7 @@ export class LabelTrials {
     return isConclusive;
   }
 
-  async #ping(label: Uint8Array, contact: TrialContact): Promise<LabelResponse> {
+  async #ping(label: Uint8Array, contact: AppContact): Promise<LabelResponse> {
     const { clock, pingApp } = this.#options;
     const key = hexOf(label);
     const failed = this.#failedPings.get(key);

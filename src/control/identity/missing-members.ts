@@ -63,12 +63,19 @@ export interface MissingMembersOptions {
 
 export interface MissingMembers {
   all(): readonly MissingMember[];
+  /**
+   * The addresses of the members that were declared dead and are now split off, as after a network partition. Cheap to
+   * call: the result changes only with `poll`.
+   */
+  survivors(): readonly string[];
   /** Pings the addresses that are due. Call it every few seconds. Never rejects. */
   poll(): Promise<void>;
 }
 
 interface Watched {
   readonly missingSinceMs: number;
+  /** Whether our app has had a member at the address, and that member did not leave. */
+  readonly wasDeclaredDead: boolean;
   dueMs: number;
   /**
    * The times of the first and the latest ping in the current sequence of answered pings. An unanswered ping resets
@@ -102,20 +109,21 @@ export function watchMissingMembers(options: MissingMembersOptions): MissingMemb
   return {
     all: () =>
       missingAmong(evidence()).map((row) => {
-        const { firstMs = 0, lastMs = 0 } = watched.get(row.address)?.answers ?? {};
-        const isApart = lastMs - firstMs >= (row.state === 'left' ? SPLIT_AFTER_LEAVE_MS : SPLIT_AFTER_MS);
+        const afterMs = row.state === 'left' ? SPLIT_AFTER_LEAVE_MS : SPLIT_AFTER_MS;
+        const isApart = respondedForMs(watched.get(row.address)) >= afterMs;
         return { name: guardedMember(row) ?? row.name, address: row.address, isApart };
       }),
+    survivors: () =>
+      [...watched].flatMap(([address, entry]) =>
+        entry.wasDeclaredDead && respondedForMs(entry) >= SPLIT_AFTER_MS ? address : [],
+      ),
     async poll() {
       if (isPolling) return;
       const nowMs = clock.now();
       const rows = evidence();
       const entries = missingAmong(rows)
         .filter(({ address }) => mayPing(address))
-        .map((row) => ({
-          row,
-          entry: watched.get(row.address) ?? { missingSinceMs: nowMs, dueMs: nowMs, answers: undefined },
-        }));
+        .map((row) => ({ row, entry: watched.get(row.address) ?? newlyMissing(row, nowMs) }));
       watched = new Map(entries.map(({ row, entry }) => [row.address, entry]));
       const due = entries.filter(({ entry }) => entry.dueMs <= nowMs).sort((a, b) => a.entry.dueMs - b.entry.dueMs);
       const pings = due.length > 0 ? round() : undefined;
@@ -127,6 +135,15 @@ export function watchMissingMembers(options: MissingMembersOptions): MissingMemb
       pings.close();
     },
   };
+}
+
+function newlyMissing({ state }: Evidence, nowMs: number): Watched {
+  const wasDeclaredDead = state !== undefined && state !== 'left';
+  return { missingSinceMs: nowMs, wasDeclaredDead, dueMs: nowMs, answers: undefined };
+}
+
+function respondedForMs(entry: Watched | undefined): number {
+  return entry?.answers === undefined ? 0 : entry.answers.lastMs - entry.answers.firstMs;
 }
 
 /**

@@ -21,6 +21,9 @@ export interface Contact {
   readonly atMs: number;
 }
 
+/** How to contact the app: the transport, and an address. The fence tries the IP family of that address first. */
+export type AppContact = Omit<Contact, 'atMs'>;
+
 /** The last attempt at a join. */
 export interface OpenJoin extends Contact {
   /**

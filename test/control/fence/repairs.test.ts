@@ -1,6 +1,7 @@
 /** A fence reconnects its app with members of its own ring, and with nobody else. */
 import t, { type Test } from 'tap';
 import { NO_LEADER } from '../../../src/control/fence/leader.ts';
+import { row } from '../../core/gossip/frames.ts';
 import { matches } from '../../matches.ts';
 import { hex } from './mock-network.ts';
 import { fenceOfPeer, gossipOf, MockPod } from './mock-pod.ts';
@@ -137,6 +138,49 @@ t.test('a vetoed join is reported, and retried when the foreign member is gone',
   peer.rows.pop();
   await pod.pass(20_000);
   t.strictSame([tables(), fence.adoption.vetoedJoins()], [JOINED, []]);
+});
+
+/** As `splitRing`, but the app has had `b-2` as a member, and now lists it in the given state. */
+async function partitionedRing(t: Test, state: 'dead' | 'left', settings: object = {}) {
+  const pod = new MockPod(t);
+  const peer = pod.addPeer('b-2', PEER, settings);
+  pod.app.rows.push(row('b-2', state, PEER));
+  const fence = await pod.startFence(pod.config(settings));
+  pod.showAppTable(fence);
+  return { pod, peer, fence };
+}
+
+t.test('a running member that was declared dead is reconnected, once it counts as split off', async (t) => {
+  const { pod, peer } = await partitionedRing(t, 'dead');
+  await pod.pass(14_000);
+  t.strictSame(peer.names(), ['b-2'], 'memberlist may still recover by itself');
+  await pod.pass(16_000);
+  t.strictSame(peer.names(), ['app', 'b-2']);
+});
+
+t.test('no member is reconnected at observe, after it has left, or if the app never had it', async (t) => {
+  const observing = await partitionedRing(t, 'dead', { stage: 'observe' });
+  observing.peer.labels = ['', 'blue'];
+  for (const { pod, peer } of [observing, await partitionedRing(t, 'left'), await splitRing(t)]) {
+    await pod.pass(40_000);
+    t.strictSame(peer.names(), ['b-2']);
+  }
+});
+
+t.test("another ring's member with the name and address of a dead member is not reconnected", async (t) => {
+  const { pod, peer } = await partitionedRing(t, 'dead', { stage: 'accept' });
+  peer.labels = [''];
+  pod.network.fences.delete(PEER);
+  await pod.pass(40_000);
+  t.strictSame(peer.names(), ['b-2']);
+});
+
+t.test('a member that has met another ring during a partition stays reported as split off', async (t) => {
+  const { pod, peer, fence } = await partitionedRing(t, 'dead');
+  peer.meet(pod.network.addMember('red-1', '10.9.0.1', ['']));
+  await pod.pass(40_000);
+  t.strictSame([peer.names(), fence.adoption.vetoedJoins()], [['b-2', 'red-1'], []]);
+  matches(t, fence.adoption.missing(), [{ address: PEER, isApart: true }]);
 });
 
 t.test('a fence retries the failed joins of the fence that it replaces', async (t) => {

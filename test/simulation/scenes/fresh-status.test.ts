@@ -7,11 +7,11 @@ import type { Stage } from '../../../src/core/policy/stage.ts';
 import { readPod } from '../../../src/inputs/kubernetes/pod.ts';
 import { podDigestsOf } from '../../../src/modes/leader/pod-digests.ts';
 import { gapsIn } from '../../days/judge.ts';
-import { StageModel } from '../../days/stage-model.ts';
 import { matches } from '../../matches.ts';
 import { SimulatedProcess } from '../model/process.ts';
 import { World } from '../model/world.ts';
 import { SimulatedRing } from '../ring.ts';
+import { StageModel } from '../stage-model.ts';
 
 const SECOND_MS = 1_000;
 

@@ -1,9 +1,9 @@
 /** During a rollback, two gateways fence a pod. The simulation has one gateway per node, so the second one is a stub. */
 
 import t from 'tap';
-import { StageModel } from '../../days/stage-model.ts';
 import { World } from '../model/world.ts';
 import { SimulatedRing } from '../ring.ts';
+import { StageModel } from '../stage-model.ts';
 
 t.test("a gateway does not replace a second gateway's rules in order to intercept a new port", async (t) => {
   const world = new World();

@@ -127,6 +127,15 @@ t.test('a ring at enforce comes to no harm when nodes come and go', async (t) =>
   t.strictSame([faults, excused], [[], []]);
 });
 
+t.test('a ring that a partition has split is whole again without a command', async (t) => {
+  const { faults, lines } = await playScene(readScene('cluster 3 all, partition 1 nodes 60'), '1');
+  const log = lines.map(({ text }) => text).join('\n');
+  t.strictSame(faults, []);
+  matches(t, log, /retried a join with agents-/);
+  const lastJudgement = lines.findLast(({ text }) => /^agents: .* deaths/.test(text));
+  matches(t, lastJudgement?.text, /enforce, Isolated,/);
+});
+
 t.test('a blocked gossip port is reported with its member, until the block ends', async (t) => {
   const scene = readScene('block logs 1 in tcp, block traces 2 in both, block agents 0 out tcp');
   const { faults, lines } = await playScene(scene, '1');

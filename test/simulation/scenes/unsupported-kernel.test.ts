@@ -3,10 +3,10 @@
 import t from 'tap';
 import { eventsOf } from '../../../src/modes/leader/events.ts';
 import type { RingStatus } from '../../../src/modes/leader/status.ts';
-import { StageModel } from '../../days/stage-model.ts';
 import { matches } from '../../matches.ts';
 import { World } from '../model/world.ts';
 import { SimulatedRing } from '../ring.ts';
+import { StageModel } from '../stage-model.ts';
 
 const PROBLEM = 'the kernel lacks the module nft_tproxy: run `modprobe -a nft_tproxy` on the host';
 const MINUTE_MS = 60_000;

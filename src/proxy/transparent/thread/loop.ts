@@ -19,6 +19,7 @@ export const LONG_STALL_MS = 5_000;
 /**
  * How long the events wait after such a stall. Connections from unknown peers have queued up meanwhile, and the main
  * thread needs a moment to learn which pods were deleted. The kernel fallback keeps forwarding the members' gossip.
+ * For a member that it cannot forward, such as one without DSCP marks, the outage lasts this much longer.
  */
 export const CATCH_UP_MS = 300;
 
