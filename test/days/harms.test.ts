@@ -149,6 +149,15 @@ t.test('a harm may last only while its cause does, and only if no fix can end it
   t.equal(mustEnd('logs', [{ ...gap, observer: B }, inTwin('twin-logs-4')], []).length, 1);
 });
 
+t.test('a forced stage excuses a member on another node only while its gateway cannot follow', async (t) => {
+  const forced = fault('stages_apart', { ring: 'logs', node: A.node });
+  const death = harm('declared_dead', C, B);
+  t.notOk(isExcused(death, forced));
+  t.notOk(isExcused(death, fault('pods_unseen', { node: C.node })));
+  t.ok(isExcused(death, forced, fault('pods_unseen', { node: C.node })));
+  t.notOk(isExcused(death, { ...forced, ring: 'agents' }, fault('pods_unseen', { node: C.node })));
+});
+
 t.test("the manual's list of limits has the same rows", async (t) => {
   const [, section = ''] = readFileSync('docs/design/evidence.md', 'utf8').split(/## Known limits|## False verdicts/);
   const listed = [...section.matchAll(/^- \[(.)(.*)\]\((.*)\)$/gm)].map(([, first = '', rest, link = '']) => [

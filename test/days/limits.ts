@@ -160,6 +160,19 @@ export const LIMITS: readonly Limit[] = [
     periods: (harm, { faults }) => ofEither(harm, faults, 'stages_apart'),
   },
   {
+    name: 'a gateway that is down or lacks the API server cannot follow a forced stage',
+    page: 'docs/design/gateways.md#steps',
+    kinds: LOSSES,
+    mayLast: false,
+    periods(harm, { faults }) {
+      const forced = faults.filter(({ kind, ring }) => kind === 'stages_apart' && ring === harm.member.ring);
+      const outages = [harm.member, harm.observer].flatMap((one) =>
+        touching(one, faults, 'gateway_down', 'pods_unseen'),
+      );
+      return overlaps(forced, outages).map(withRecovery);
+    },
+  },
+  {
     name: 'a fence without certificates rejects TLS',
     page: 'docs/operate/encryption.md#tls',
     kinds: LOSSES,

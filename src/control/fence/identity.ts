@@ -169,6 +169,7 @@ export function composeIdentity(parts: Parts, adoption: AdoptionParts): FenceIde
     clock,
     round,
     isLabelled: () => labelMode() === 'own',
+    wasIdle: evidence.wasIdle,
     hasUnreadyPod(address) {
       const pod = parts.env.podAt?.(address);
       return pod !== undefined && pod.isReady !== true;

@@ -102,6 +102,9 @@ const SCENES: Readonly<Record<string, string>> = {
   "a foreign member at the address of a failed node's pod is not reported as the other half of a split": `
     stage agents observe spec;
     lose-node 1 quiet`,
+  "nor is one at the address of a failed node's idle pod": `
+    cluster 6 all, stage traces accept spec;
+    lose-node 6 quiet`,
   'a slow moment raises no finding': `
     stall logs 1 app, stall agents 0 network`,
 };
