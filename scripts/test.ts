@@ -1,9 +1,11 @@
 /**
- * Runs one tier of tiers.ts: `test.ts TIER [TEXT...] [--list]`.
+ * Runs one tier of tiers.ts: `test.ts TIER [TEXT...] [--list] [--full]`.
  *
- * TEXT selects the files whose path contains it. `--list` prints the selected files instead of running them. Skipped
- * tests are listed at the end. With CI=true they fail the run, except for those on real Kubernetes nodes. The last line
- * is `N passed, N failed`, counted in assertions.
+ * TEXT selects the files whose path contains it. `--list` prints the selected files instead of running them.
+ * A run of the whole quick tier tries only some of the random cases. With `--full`, it tries all and checks coverage.
+ *
+ * Skipped tests are listed at the end. With CI=true they fail the run, except for those on real Kubernetes nodes. The
+ * last line is `N passed, N failed`, counted in assertions.
  */
 import { spawnSync } from 'node:child_process';
 import { readdirSync, rmSync } from 'node:fs';
@@ -27,6 +29,8 @@ import {
 const MINUTE_MS = 60_000;
 /** Several times the CPU time of the longest simulated scene, so that a slower machine does not reach it. */
 const QUICK_SILENT_CPU_MS = 90_000;
+/** The share of the random cases that the quick tier tries without `--full` (test/property.ts). */
+const SAMPLE_SHARE = 0.25;
 const COVERAGE_DIRECTORY = 'build/coverage';
 
 process.chdir(join(import.meta.dirname, '..'));
@@ -34,11 +38,12 @@ process.chdir(join(import.meta.dirname, '..'));
 const [tierName, ...args] = process.argv.slice(2);
 const tier = parseTier(tierName);
 const texts = args.filter((arg) => !arg.startsWith('--'));
-const unknownOption = args.find((arg) => arg.startsWith('--') && arg !== '--list');
+const unknownOption = args.find((arg) => arg.startsWith('--') && !['--list', '--full'].includes(arg));
 if (unknownOption !== undefined) {
-  exitWithUsage(`Unknown option ${unknownOption}. Use ${TIERS[tier].command} -- [TEXT] [--list]`);
+  exitWithUsage(`Unknown option ${unknownOption}. Use ${TIERS[tier].command} -- [TEXT] [--list] [--full]`);
 }
-const checksCoverage = tier === 'quick' && texts.length === 0;
+const isWholeQuickTier = tier === 'quick' && texts.length === 0;
+const checksCoverage = isWholeQuickTier && args.includes('--full');
 
 const matchingFiles = readdirSync('test', { recursive: true, encoding: 'utf8' })
   .filter((name) => name.endsWith('.test.ts'))
@@ -112,6 +117,7 @@ function mentionOtherTiers(): void {
 }
 
 function tierEnvironment(): NodeJS.ProcessEnv {
+  if (isWholeQuickTier && !checksCoverage) return { ...onlyNodeOnPath(), SAMPLE_SHARE: String(SAMPLE_SHARE) };
   if (tier === 'quick' || tier === 'simulation') return onlyNodeOnPath();
   if (tier === 'system') return withCodeCache();
   return {};
@@ -138,7 +144,7 @@ function batchesOf(paths: readonly string[]): string[][] {
   const batches = new Map<string, string[]>();
   for (const file of paths) {
     const module = dirname(file).split('/', 2).join('/');
-    const key = sharesProcess(file) ? `${module} ${countsForCoverage(file)}` : file;
+    const key = sharesProcess(file) ? `${module} ${checksCoverage && countsForCoverage(file)}` : file;
     batches.set(key, [...(batches.get(key) ?? []), file]);
   }
   return [...batches.values()];

@@ -33,7 +33,8 @@ const QUICK: Group = {
   tier: 'quick',
   title: 'tests that need only Node.js',
   paths: /^test\//,
-  jobs: availableParallelism() + 1,
+  // Many of these wait for sockets and timers.
+  jobs: availableParallelism() + 2,
   timeoutMinutes: 10,
 };
 
@@ -152,11 +153,8 @@ const OWN_PROCESS = [
   'test/core/gossip/bounded.',
   'test/core/protocol/codec/snappy.',
   'test/core/protocol/dskit-ring.',
-  'test/proxy/tcp/relay.',
   'test/proxy/tls/alertmanager.',
   // These exit early on a machine that cannot run them.
-  'test/commands/cli/stage/stage.',
-  'test/commands/cli/stage/wait.',
   'test/proxy/transparent/syscalls.',
   'test/proxy/transparent/tcp/',
   'test/report/admin/overview/real-rings.',

@@ -142,9 +142,15 @@ function mustUseClock(file: string, source: ts.SourceFile): boolean {
   return takesClock || CLOCKED.some((folder) => name.startsWith(folder));
 }
 
+function parse(file: string, text: string): ts.SourceFile {
+  return ts.createSourceFile(file, text, {
+    languageVersion: ts.ScriptTarget.ES2023,
+    jsDocParsingMode: ts.JSDocParsingMode.ParseNone,
+  });
+}
+
 /** What is wrong with one file. */
-function faults(file: string, text: string): string[] {
-  const source = ts.createSourceFile(file, text, ts.ScriptTarget.ES2023, true);
+function faults(file: string, source: ts.SourceFile): string[] {
   const isPure = PURE.some((folder) => path.relative(SRC, file).startsWith(folder));
   const out = importsOf(source).flatMap((one) => importFault(file, one, isPure) ?? []);
   if (isPure) out.push(...impureGlobals(source).map((name) => `is pure, and uses ${name}`));
@@ -158,9 +164,14 @@ const FILES = readdirSync(SRC, { recursive: true, withFileTypes: true })
   .filter((entry) => entry.isFile())
   .map((entry) => path.join(entry.parentPath, entry.name));
 
+const SOURCES = new Map(FILES.map((file) => [file, parse(file, readFileSync(file, 'utf8'))]));
+
 t.test('every file of src keeps to the architecture', async (t) => {
   t.ok(FILES.length > 20, `${FILES.length} files`);
-  for (const file of FILES) t.strictSame(faults(file, readFileSync(file, 'utf8')), [], path.relative(SRC, file));
+  t.strictSame(
+    [...SOURCES].flatMap(([file, source]) => faults(file, source)),
+    [],
+  );
 });
 
 t.test("no comment in src is wider than the formatter's line width", async (t) => {
@@ -217,7 +228,7 @@ function circlesIn(imports: ReadonlyMap<string, readonly string[]>): string[] {
 
 t.test('no imports form a circle, not even those of types', async (t) => {
   const importedBy = (file: string) =>
-    importsOf(ts.createSourceFile(file, readFileSync(file, 'utf8'), ts.ScriptTarget.ES2023, true))
+    importsOf(SOURCES.get(file) as ts.SourceFile)
       .filter(({ from }) => from.startsWith('.'))
       .map(({ from }) => path.relative(SRC, path.resolve(path.dirname(file), from)));
   t.strictSame(circlesIn(new Map(FILES.map((file) => [path.relative(SRC, file), importedBy(file)]))), []);
@@ -234,7 +245,7 @@ t.test('every file that ARCHITECTURE.md names is there', async (t) => {
 });
 
 t.test('the rules can be broken', async (t) => {
-  const broken = (file: string, text: string) => faults(path.join(SRC, file), text).length;
+  const broken = (file: string, text: string) => faults(path.join(SRC, file), parse(file, text)).length;
   const bad: [string, string][] = [
     ['core/protocol/x.ts', "import { decide } from '../policy/decide.ts';"],
     ['core/protocol/x.ts', "import type { Decision } from '../policy/decide.ts';"],
@@ -281,7 +292,9 @@ const LOOSE_ASSERTION = /^t\.(same|notSame|(has|notHas)(Strict)?|(match|notMatch
 
 /** The loose assertions of one test file. `t.throws` and `t.rejects` compare an object loosely, but not a RegExp or a class. */
 function looseAssertions(file: string, text: string): string[] {
-  const source = ts.createSourceFile(file, text, ts.ScriptTarget.ES2023, true);
+  // Most files need no parsing.
+  if (!/\bt\s*\.(same|not(Same|Has|Match)|has|match|resolveMatch|throws|rejects)/.test(text)) return [];
+  const source = parse(file, text);
   const found: string[] = [];
   const visit = (node: ts.Node): void => {
     if (ts.isCallExpression(node)) {

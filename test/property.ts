@@ -1,12 +1,22 @@
 /** What the property tests share. */
-const { LONG } = process.env;
+const { LONG, SAMPLE_SHARE = '1' } = process.env;
+
+/** How many of `count` random cases to try. `npm test` tries only a share of them, unless it is given `--full`. */
+export function sampleSize(count: number): number {
+  return Math.ceil(count * Number(SAMPLE_SHARE));
+}
+
+/** The seeds from 1 up, for `count` random cases. */
+export function seedsFor(count: number): readonly number[] {
+  return Array.from({ length: sampleSize(count) }, (_, index) => index + 1);
+}
 
 /**
- * Each property is tried 200 times from one seed, on every machine: what has passed once passes again. With LONG=true it is 5,000 times,
+ * Each property is tried up to 200 times from one seed, on every machine: what has passed once passes again. With LONG=true it is 5,000 times,
  * from a new seed each time; fast-check prints the seed and the path of a failure.
  */
 export const PROPERTY: Readonly<{ numRuns: number; seed?: number }> =
-  LONG === 'true' ? { numRuns: 5_000 } : { numRuns: 200, seed: 20_261_218 };
+  LONG === 'true' ? { numRuns: 5_000 } : { numRuns: sampleSize(200), seed: 20_261_218 };
 
 /** Cuts `bytes` at the given places, sorted and made to fit; the chunks together are `bytes`. */
 export function chunked(bytes: Uint8Array, cuts: readonly number[]): Uint8Array[] {

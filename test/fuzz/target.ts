@@ -15,7 +15,7 @@ export type Seed<C extends Choices> = readonly [body: Uint8Array | string, chose
 
 interface Definition<C extends Choices> {
   readonly choices: C;
-  /** How many mutated inputs `npm test` tries. */
+  /** How many mutated inputs the system tier tries. */
   readonly quickRuns: number;
   seeds(): readonly Seed<C>[];
   run(body: Buffer, chosen: Chosen<C>): void | Promise<void>;

@@ -251,6 +251,7 @@ function performOne(round: RoundState, { kind, ring: name, words }: SceneOperati
 
 function annotatePod(round: RoundState, ring: SimulatedRing, stage: Stage | undefined): void {
   if (stage !== undefined) recordForcedStage(round, ring, stage, { pod: `${ring.name}-0` });
+  round.annotatedPods.add(`${ring.name}-0`);
   ring.annotatePod(stage);
 }
 

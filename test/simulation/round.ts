@@ -9,6 +9,8 @@ export class RoundState {
   readonly undos: (() => Promise<unknown>)[] = [];
   /** The rings for which a `--fleet` command may have no record at some gateway. */
   readonly missedCommands = new Set<SimulatedRing>();
+  /** The names of the pods whose stage annotation has changed. A gateway may apply that after a later command. */
+  readonly annotatedPods = new Set<string>();
   /** The stage commands that are running. */
   readonly commands = new Set<{ readonly ring: SimulatedRing; overlaps: boolean }>();
   /** The `expect` operations that were not met. */

@@ -4,20 +4,10 @@ import { matches } from '../matches.ts';
 import { playScene } from './play.ts';
 import { readScene } from './scene.ts';
 
-/** The judge checks every ring after each round, so a scene needs `expect` only to be clear about its point. */
-const SCENES: Readonly<Record<string, string>> = {
-  'the emergency command turns off filtering, and a manual step up lets the ring advance again': `
-    command logs observe fleet 1 forced then expect logs observe;
-    command logs accept fleet 2 checked then expect logs enforce`,
-  'no member is lost when a node joins with a late gateway, and no foreign member gets in': `
-    cluster 3 all, join-node agents 1 30, recycle logs 1 knocking`,
-};
-
-for (const [title, text] of Object.entries(SCENES)) {
-  t.test(title, async (t) => {
-    t.strictSame((await playScene(readScene(text), '1')).faults, []);
-  });
-}
+t.test('no member is lost when a node joins with a late gateway, and no foreign member gets in', async (t) => {
+  const scene = readScene('cluster 3 all, join-node agents 1 30, recycle logs 1 knocking');
+  t.strictSame((await playScene(scene, '1')).faults, []);
+});
 
 t.test('without gateways a recycled address merges two rings, and the judge says so', async (t) => {
   const { faults, played } = await playScene(

@@ -35,7 +35,7 @@ export async function runStageCommand(round: RoundState, ring: SimulatedRing, co
   round.commands.delete(running);
   world.log('scene', `ringfence stage ${stage} ${isOk ? 'succeeded' : 'failed'}:\n${output}`);
 
-  if (isOk && fleet && force && stage === 'observe' && !running.overlaps) assertNoneFilters(ring);
+  if (isOk && fleet && force && stage === 'observe' && !running.overlaps) assertNoneFilters(round, ring);
 
   const origins = [...output.matchAll(STEP_IN_OUTPUT)].map(([, from]) => from as Stage);
   const directions = new Set(origins.map((from): ManualStep['direction'] => (isBelow(from, stage) ? 'up' : 'down')));
@@ -72,8 +72,9 @@ export function recordForcedStage(
 }
 
 /** The emergency command's exit code 0 promises this. The kernel fallback of a gateway that is down does not count. */
-function assertNoneFilters(ring: SimulatedRing): void {
-  const filtering = ring.fences().filter(({ pod, stage }) => stage !== 'observe' && pod.sandbox?.path?.isOpen);
+function assertNoneFilters({ annotatedPods }: RoundState, ring: SimulatedRing): void {
+  const fences = ring.fences().filter(({ pod }) => !annotatedPods.has(pod.spec.name));
+  const filtering = fences.filter(({ pod, stage }) => stage !== 'observe' && pod.sandbox?.path?.isOpen);
   if (filtering.length > 0)
     throw new Error(`the emergency command succeeded, but ${filtering.map(({ pod }) => pod.spec.name)} still filter`);
 }

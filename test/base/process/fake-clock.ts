@@ -12,7 +12,9 @@ export interface FakeClock extends Clock {
 
 /** Lets what is resolved already run. */
 export async function settle(): Promise<void> {
-  for (let i = 0; i < 20; i++) await Promise.resolve();
+  // A tick that a microtask schedules runs once no microtask is left.
+  await Promise.resolve();
+  await new Promise((resolve) => process.nextTick(resolve));
 }
 
 /** The real clock, except that every timer fires after a few milliseconds. */

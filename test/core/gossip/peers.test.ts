@@ -458,7 +458,7 @@ t.test(
         PROPERTY,
       ),
     );
-    t.ok(evicted > 500, `${evicted} evictions`);
+    t.ok(evicted > 2.5 * PROPERTY.numRuns, `${evicted} evictions`);
   },
 );
 

@@ -427,7 +427,7 @@ t.test('what is left unread changes nothing that inspection knows, with keys and
     return JSON.stringify(shown()) === before;
   };
   t.doesNotThrow(() => fc.assert(fc.property(FRAMES, CONTENT, fc.boolean(), check), PROPERTY));
-  t.ok(runs > 50, `${runs} runs`);
+  t.ok(runs > PROPERTY.numRuns / 4, `${runs} runs`);
 });
 
 t.test('inspection tells the ring of it that its peer spoke, and no more', async (t) => {

@@ -122,7 +122,7 @@ t.test('a frame counts in its cells as it counts by itself, with its bytes', asy
         counters.counted(frameCells(where, state, decision), 0);
         counters.bytes(where, passedBytes);
         createCounters(byCells).counted(frameCells(where, state, decision), passedBytes);
-        t.strictSame(readCounters([byCells]), readCounters([byItself]), JSON.stringify({ stage, where, state }));
+        t.ok(Buffer.from(byCells).equals(Buffer.from(byItself)), JSON.stringify({ stage, where, state }));
       }
     }
   }

@@ -462,7 +462,7 @@ t.test('any flapping', async (t) => {
       if (clock.planned() > steps.length * NAMES.length) throw new Error('calls are left behind');
     },
   );
-  await t.resolves(fc.assert(property, { numRuns: PROPERTY.numRuns / 4, endOnFailure: true }));
+  await t.resolves(fc.assert(property, { numRuns: Math.ceil(PROPERTY.numRuns / 4), endOnFailure: true }));
 });
 
 /** `good` are the answers of each name in order. */

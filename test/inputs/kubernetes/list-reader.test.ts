@@ -2,6 +2,7 @@ import fc from 'fast-check';
 import t from 'tap';
 import { createListReader } from '../../../src/inputs/kubernetes/list-reader.ts';
 import { throws } from '../../matches.ts';
+import { sampleSize } from '../../property.ts';
 
 function read(chunks: readonly Buffer[]) {
   const objects: unknown[] = [];
@@ -33,7 +34,7 @@ t.test('a list is the same however it is cut, whatever texts it has', async (t) 
       JSON.stringify(seen.frame) === JSON.stringify({ kind: 'PodList', metadata, items: objects.map(() => 0) })
     );
   });
-  t.doesNotThrow(() => fc.assert(check, { numRuns: 500 }));
+  t.doesNotThrow(() => fc.assert(check, { numRuns: sampleSize(500) }));
 });
 
 t.test('what is no JSON is refused', async (t) => {

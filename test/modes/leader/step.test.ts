@@ -3,6 +3,7 @@ import t from 'tap';
 import { isBelow, STAGE_INDEX, STAGES, type Stage } from '../../../src/core/policy/stage.ts';
 import { decideStep, needsStep, type StepFacts } from '../../../src/modes/leader/step.ts';
 import { finalStageOf } from '../../../src/modes/leader/target-stage.ts';
+import { sampleSize } from '../../property.ts';
 
 type Fence = StepFacts['fences'][number];
 
@@ -180,7 +181,7 @@ t.test('from any start the fences come within one stage at once, stay so, and co
     const isFree = goal !== undefined && start.every(([, kind]) => kind === 'plain');
     return before?.step === undefined && (!isFree || fences.every((one) => one.stage === finalStageOf(goal)));
   });
-  t.strictSame(fc.check(walks, { seed: 1, numRuns: 5_000 }).counterexample, null);
+  t.strictSame(fc.check(walks, { seed: 1, numRuns: sampleSize(5_000) }).counterexample, null);
 });
 
 t.test('a fence whose port is unused takes a step with the others, and is no evidence for one', async (t) => {

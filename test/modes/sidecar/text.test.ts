@@ -8,12 +8,12 @@ import {
 } from '../../../src/modes/sidecar/manifests/documents.ts';
 import { applySplices, insertion, removal } from '../../../src/modes/sidecar/manifests/source.ts';
 import { containing, matches, throws } from '../../matches.ts';
-import { PROPERTY } from '../../property.ts';
+import { PROPERTY, sampleSize } from '../../property.ts';
 import { member, objectsOf, rewrite, workload } from './pods.ts';
 import { checkRoundTrip, ROUND_TRIP } from './round-trip.ts';
 
 t.test('a small sample of kinds and notations', async (t) => {
-  t.doesNotThrow(() => fc.assert(ROUND_TRIP, { ...PROPERTY, numRuns: 12 }));
+  t.doesNotThrow(() => fc.assert(ROUND_TRIP, { ...PROPERTY, numRuns: sampleSize(12) }));
 });
 
 const POD = 'apiVersion: v1\nkind: Pod\nmetadata:\n  name: one\n';

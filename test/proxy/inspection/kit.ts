@@ -72,7 +72,7 @@ export function source(change: Partial<FrameSource> = {}): FrameSource {
 
 export interface RecordedStream {
   readonly source: FrameSource;
-  bytes: Buffer;
+  readonly bytes: Buffer;
   /** When the last bytes passed. */
   atMs: number;
   complete: boolean | undefined;
@@ -88,15 +88,25 @@ export function createRecorder(wants = Number.POSITIVE_INFINITY) {
       packets.push({ source: from, bytes: Buffer.from(bytes) });
     },
     stream(from) {
-      const stream: RecordedStream = { source: from, bytes: Buffer.alloc(0), atMs: 0, complete: undefined };
+      const chunks: Buffer[] = [];
+      let length = 0;
+      const stream: RecordedStream = {
+        source: from,
+        get bytes() {
+          return Buffer.concat(chunks);
+        },
+        atMs: 0,
+        complete: undefined,
+      };
       streams.push(stream);
       return {
         push(chunk, atMs) {
           if (stream.complete !== undefined) throw new Error('bytes after the end');
-          if (stream.bytes.length >= wants) throw new Error('more than it wants');
-          stream.bytes = Buffer.concat([stream.bytes, chunk]);
+          if (length >= wants) throw new Error('more than it wants');
+          chunks.push(Buffer.from(chunk));
+          length += chunk.length;
           stream.atMs = atMs;
-          return stream.bytes.length < wants;
+          return length < wants;
         },
         end(complete) {
           if (stream.complete !== undefined) throw new Error('ended twice');

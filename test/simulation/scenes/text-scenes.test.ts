@@ -4,7 +4,11 @@ import { matches } from '../../matches.ts';
 import { playScene } from '../play.ts';
 import { readScene } from '../scene.ts';
 
+/** The judge checks every ring after each round, so a scene needs `expect` only to be clear about its point. */
 const SCENES: Readonly<Record<string, string>> = {
+  'the emergency command turns off filtering, and a manual step up lets the ring advance again': `
+    command logs observe fleet 1 forced then expect logs observe;
+    command logs accept fleet 2 checked then expect logs enforce`,
   'a gateway that missed the emergency command follows when it is back': `
     lose-gateway 2 frozen, command agents observe fleet 1 forced then expect agents observe`,
   'a new pod does not follow a step down that was just withdrawn': `

@@ -1,4 +1,5 @@
 /** Each line that can stand against a step; and, by a model of a ring, that a safe step cuts nobody. */
+
 import t from 'tap';
 import { type Evidence, FENCE_PROBLEMS } from '../../../../src/control/adoption/readiness/evidence.ts';
 import {
@@ -15,6 +16,7 @@ import { answerLifeMs, type Situation } from '../../../../src/control/adoption/r
 import { FENCE_PROBLEM_TEXTS, spanText } from '../../../../src/control/adoption/readiness/texts.ts';
 import { needsTranslation, STAGE_INDEX, STAGES, type Stage } from '../../../../src/core/policy/stage.ts';
 import { containing, matches, startingWith } from '../../../matches.ts';
+import { sampleSize } from '../../../property.ts';
 import {
   dnsRow,
   fenceAt,
@@ -422,7 +424,7 @@ t.test('enforce: who sent the label and drops it since is who it was no more', a
 
 // Readiness against the truth: safe cuts nobody; with force, whoever is cut was named; and each rule is needed for that.
 
-const RINGS = 20_000;
+const RINGS = sampleSize(20_000);
 const SEED = 20_261_122;
 
 /** Every step of every ring, one after the other; ends early when `visit` gives false. */

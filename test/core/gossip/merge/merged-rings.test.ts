@@ -1,4 +1,5 @@
 /** The merge alarm, case by case. */
+
 import t from 'tap';
 import { tupleKey } from '../../../../src/core/gossip/gossip.ts';
 import { OWN_TUPLE_MS, WARM_UP_MS } from '../../../../src/core/gossip/merge/alarms.ts';
@@ -6,6 +7,7 @@ import { FOREIGN_TUPLE_MS, ForeignTable, type Mention } from '../../../../src/co
 import { alarmText, mentionText, warningText } from '../../../../src/core/gossip/merge/texts.ts';
 import { createGossipView, type GossipViewOptions } from '../../../../src/core/gossip/view.ts';
 import { matches } from '../../../matches.ts';
+import { seedsFor } from '../../../property.ts';
 import { alive, appFrame, foreignFrame, frame, row, START_MS } from '../frames.ts';
 import { type ModelFence, type ModelMember, World } from '../gossip-model.ts';
 import { mergedRing } from '../merged-ring.ts';
@@ -277,7 +279,7 @@ t.test('warnings name the rule that is broken', async (t) => {
 
 // The merge alarm over simulated rings: silent while a cluster lives its life, loud when it merges.
 
-const SEEDS = Array.from({ length: 8 }, (_, i) => i + 1);
+const SEEDS = seedsFor(8);
 const SECOND_MS = 1_000;
 /** Until a fence that foreigners speak to has the alarm. */
 const ALARM_WITHIN_MS = 10 * SECOND_MS;

@@ -1,4 +1,5 @@
 /** What a quarantine set knows, and the rules that the ring makes for it. */
+
 import t from 'tap';
 import { NAME_MAX_CHARS } from '../../../../src/core/gossip/gossip.ts';
 import { NO_OTHER_PODS } from '../../../../src/core/gossip/merge/other-pods.ts';
@@ -7,6 +8,7 @@ import { createGossipView, type GossipViewOptions } from '../../../../src/core/g
 import { parseCidr } from '../../../../src/core/policy/admission.ts';
 import { RING_CODEC } from '../../../../src/core/protocol/dskit-ring.ts';
 import { matches } from '../../../matches.ts';
+import { seedsFor } from '../../../property.ts';
 import { addressBytes, alive, appFrame, dead, foreignFrame, frame, ping, START_MS } from '../frames.ts';
 import { type ModelMember, World } from '../gossip-model.ts';
 import { ringDesc } from '../ring-desc-fixture.ts';
@@ -205,7 +207,7 @@ t.test("another ring's instance in the app's answer is declared left, although n
 
 // Quarantine heals a merged ring: the model of gossip-model.ts, merged on purpose.
 
-const SEEDS = [1, 2, 3, 4];
+const SEEDS = seedsFor(4);
 const SECOND_MS = 1_000;
 
 /** Two clusters of their own, A fenced, each settled. */

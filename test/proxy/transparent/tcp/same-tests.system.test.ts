@@ -6,8 +6,8 @@ await runOverRaw(t, [
   'seals',
   'pending-frames',
   'tcp/streams',
-  'tcp/relay',
+  'tcp/relay.system',
   'tcp/garbage',
-  'tcp/inspection',
+  'tcp/inspection.system',
   'tcp/buffer',
 ]);
