@@ -43,7 +43,8 @@ function storeLater(script, file) {
   const store = () => {
     if (existsSync(file)) return;
     const draft = `${file}.${process.pid}.${require('node:worker_threads').threadId}`;
-    writeFileSync(draft, script.createCachedData());
+    // A gateway may write only to new files.
+    writeFileSync(draft, script.createCachedData(), { flag: 'wx' });
     renameSync(draft, file);
   };
   setTimeout(store, STORE_AFTER_MS).unref();

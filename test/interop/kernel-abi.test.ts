@@ -1,6 +1,6 @@
 /**
  * The constants, structure layouts and prototypes that the product has written by hand, compared with the headers of Linux and glibc by a C compiler for each
- * processor. Nothing is linked or run. There are no numbers of system calls to compare, because every call goes through the C library.
+ * processor. Nothing is linked or run.
  */
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
@@ -10,6 +10,7 @@ import { join } from 'node:path';
 import { compileFunction } from 'node:vm';
 import { buildSync } from 'esbuild';
 import t from 'tap';
+import { SECCOMP_RULES } from '../../src/modes/gateway/node/seccomp-filter.ts';
 import { requireTools } from '../lab/tools.ts';
 import { matches } from '../matches.ts';
 
@@ -18,6 +19,7 @@ type Processor = keyof typeof COMPILERS;
 
 const HEADERS = [
   ...['stddef', 'fcntl', 'malloc', 'sched', 'unistd', 'netinet/in', 'sys/epoll', 'sys/eventfd', 'sys/socket'],
+  ...['errno', 'signal', 'sys/mman', 'sys/syscall', 'asm/ioctls', 'asm/termbits', 'linux/audit', 'linux/seccomp'],
   ...['bpf', 'capability', 'filter', 'inet_diag', 'rtnetlink', 'sock_diag', 'tcp'].map((name) => `linux/${name}`),
 ];
 const SYSCALLS = 'src/proxy/transparent/syscalls.ts';
@@ -44,6 +46,7 @@ const CONSTANTS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
     '+SOCK_NONBLOCK_CLOEXEC /* for eventfd */': 'EFD_NONBLOCK | EFD_CLOEXEC',
     MSG_DONTWAIT_NOSIGNAL: 'MSG_DONTWAIT | MSG_NOSIGNAL',
     SOL_TCP: 'IPPROTO_TCP',
+    SYS_SECCOMP: 'SYS_seccomp',
     EPOLL_DATA_AT: at('epoll_event', 'data'),
     EPOLL_EVENT_BYTES: size('epoll_event'),
     LINUX_CAPABILITY_VERSION_3: '_LINUX_CAPABILITY_VERSION_3',
@@ -87,6 +90,25 @@ const CONSTANTS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   },
   'src/proxy/transparent/kernel/host-checks.ts': sameNames('CAP_NET_RAW'),
   'src/commands/cli/gateway/run.ts': sameNames('CAP_SYS_ADMIN'),
+  'src/modes/gateway/node/seccomp-filter.ts': {
+    ...sameNames('EPERM', 'ENOTTY', 'ENOSYS', 'CLONE_NEWNET', 'O_ACCMODE', 'O_RDONLY', 'SIGUSR1', 'F_SETSIG'),
+    ...sameNames('MADV_HWPOISON', 'SECCOMP_RET_ALLOW', 'SECCOMP_RET_ERRNO'),
+    // glibc's header lacks this one.
+    'MADV_SOFT_OFFLINE - 1': 'MADV_HWPOISON',
+    NEW_NAMESPACES: ['NS', 'CGROUP', 'UTS', 'IPC', 'USER', 'PID', 'NET'].map((kind) => `CLONE_NEW${kind}`).join(' | '),
+    O_CREAT_EXCL: 'O_CREAT | O_EXCL',
+    ...Object.fromEntries(
+      ['TCGETS', 'TCGETS2', 'TIOCGWINSZ', 'FIONREAD', 'FIONBIO', 'FIOCLEX'].map((name, i) => [
+        `HARMLESS_IOCTLS[${i}]`,
+        name,
+      ]),
+    ),
+    'AUDIT_ARCH.x64': 'AUDIT_ARCH_X86_64',
+    'AUDIT_ARCH.arm64': 'AUDIT_ARCH_AARCH64',
+    NUMBER_AT: at('seccomp_data', 'nr'),
+    ARCH_AT: at('seccomp_data', 'arch'),
+    ARGUMENTS_AT: at('seccomp_data', 'args'),
+  },
   'src/proxy/flood/bpf.ts': {
     INSTRUCTIONS_MAX: 'BPF_MAXINSNS',
     INSTRUCTION_BYTES: size('sock_filter'),
@@ -186,6 +208,13 @@ for (const processor of ['x64', 'arm64'] as const) {
       t.equal(refute(processor, facts), '', `${facts.length} constants of ${file}`);
     }
 
+    const numbers = SECCOMP_RULES.flatMap(({ call, [processor]: number }) =>
+      number === undefined ? [] : `SYS_${call} == ${number}`,
+    );
+    t.equal(refute(processor, numbers), '', `${numbers.length} numbers of system calls`);
+    for (const { call } of SECCOMP_RULES.filter((rule) => rule[processor] === undefined))
+      matches(t, refute(processor, [`SYS_${call} >= 0`]), /undeclared/, `${processor} has no ${call}`);
+
     const offsets = Object.entries(OFFSETS).flatMap(([struct, fields]) =>
       Object.entries(fields).map(([field, offset]) => `${at(struct, field)} == ${offset}`),
     );
@@ -200,8 +229,10 @@ for (const processor of ['x64', 'arm64'] as const) {
       bound.map(([name]) => name).filter((name) => !declared.has(name)),
       UNDECLARED,
     );
-    // A variadic function has `...` among its parameters, which has no size.
+    // A variadic function has `...` among its parameters, which has no size. Only `syscall` may be one: on both
+    // processors, it takes its integers and pointers from the same registers as any other function.
     const widths = bound.flatMap(([name, ours]) => {
+      if (name === 'syscall') return [];
       const theirs = declared.get(name) ?? ours;
       const sizes = ours.map((type, i) => `sizeof(${type}) == sizeof(${theirs[i]}) /* ${name} */`);
       return [`${ours.length} == ${theirs.length} /* the parameters of ${name} */`, ...sizes];

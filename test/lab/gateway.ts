@@ -132,16 +132,9 @@ export function installGateway(
       }),
     );
     return node.spawn('setpriv', [
-      ...['--pdeathsig', 'KILL', '--reuid', `${FENCE_UID}`, '--regid', `${FENCE_UID}`, '--clear-groups'],
-      ...[`--inh-caps=${RIGHTS}`, `--ambient-caps=${RIGHTS}`, `--bounding-set=${RIGHTS},${TOOLS_RIGHTS}`],
-      ...[
-        'env',
-        `PATH=${tools}:${process.env['PATH']}`,
-        ...(asChart ? ['RELEASE_NAME=ringfence', 'POD_NAMESPACE=ringfence', `POD_NAME=gateway-${runs}`] : []),
-        dist.node,
-        '--max-semi-space-size=4',
-        entry,
-      ],
+      ...asGatewayUser(tools),
+      ...(asChart ? ['RELEASE_NAME=ringfence', 'POD_NAMESPACE=ringfence', `POD_NAME=gateway-${runs}`] : []),
+      ...[dist.node, '--max-semi-space-size=4', entry],
       ...['gateway', '-c', file, '--node', node.name, '--netns', netns, '--cni-results', results],
     ]);
   };
@@ -185,6 +178,15 @@ export function installGateway(
     metrics: async () => parseMetrics(await fetchIn(node, `http://${admin()}/metrics`)),
     get: async (path) => JSON.parse(await fetchIn(node, `http://${admin()}${path}`)) as unknown,
   };
+}
+
+/** The arguments of `setpriv` that give a command the gateway's user, capabilities and PATH. Variables may precede the command. */
+export function asGatewayUser(tools: string): readonly string[] {
+  return [
+    ...['--pdeathsig', 'KILL', '--reuid', `${FENCE_UID}`, '--regid', `${FENCE_UID}`, '--clear-groups'],
+    ...[`--inh-caps=${RIGHTS}`, `--ambient-caps=${RIGHTS}`, `--bounding-set=${RIGHTS},${TOOLS_RIGHTS}`],
+    ...['env', `PATH=${tools}:${process.env['PATH']}`],
+  ];
 }
 
 /** A later pod of the same name lives in another namespace. */

@@ -1,5 +1,5 @@
 /** A gateway on a node whose kernel lacks a module. test/simulation/scenes/unsupported-kernel.test.ts has the GossipRing's side. */
-import { chmodSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { chmodSync, mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import type { Status } from '../../src/control/api/status.ts';
@@ -13,8 +13,8 @@ import { FAMILIES, startMember, until } from './transparent-kit.ts';
 const skip = requireTools([...LAB_TOOLS, 'setcap']);
 
 /** The kernel answers a rule with an unknown counter as it answers one with an unknown expression: ENOENT. */
-const nftWithoutTproxy = (attemptsFile: string) => `#!/bin/sh
-[ "$1" != -f ] || echo attempt >>${attemptsFile}
+const nftWithoutTproxy = (attemptsDirectory: string) => `#!/bin/sh
+[ "$1" != -f ] || mkdir ${attemptsDirectory}/$$
 sed -E '/^ *#/!s/^(.* )tproxy /counter name absent &/' | /usr/sbin/nft "$@"
 `;
 
@@ -26,11 +26,11 @@ t.test('a kernel without nft_tproxy', { skip }, async (t) => {
   const peer = await startMember(lab.addHost('peer'));
   const gateway = await startGateway(lab.addHost('node'), dist, { stage: 'observe' });
   const nft = join(gateway.tools, 'nft');
-  const attemptsFile = join(gateway.stateFile, '..', 'attempts');
-  writeFileSync(attemptsFile, '');
-  chmodSync(attemptsFile, 0o666);
-  writeFileSync(nft, nftWithoutTproxy(attemptsFile), { mode: 0o755 });
-  const attempts = () => readFileSync(attemptsFile, 'utf8').match(/attempt/g)?.length ?? 0;
+  const attemptsDirectory = join(gateway.stateFile, '..', 'attempts');
+  mkdirSync(attemptsDirectory);
+  chmodSync(attemptsDirectory, 0o777);
+  writeFileSync(nft, nftWithoutTproxy(attemptsDirectory), { mode: 0o755 });
+  const attempts = () => readdirSync(attemptsDirectory).length;
   const pods = async () => ((await gateway.get('/api/v1/status')) as Status).gateway?.pods;
   const logged = (pattern: RegExp) =>
     gateway

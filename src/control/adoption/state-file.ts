@@ -249,16 +249,13 @@ async function renameUnreadable(file: string): Promise<void> {
  */
 const WRITER = randomUUID();
 
-/** Returns the temporary path at which this process writes the next version of `file`. */
-export function temporaryPathOf(file: string): string {
-  return join(dirname(file), `.${basename(file)}.${WRITER}.new`);
-}
-
 /** Replaces the file atomically, so that a crash leaves either the old or the new version. */
 export async function replaceFile(file: string, text: string): Promise<void> {
   const directory = dirname(file);
-  const next = temporaryPathOf(file);
-  const handle = await open(next, 'w', 0o600);
+  const next = join(directory, `.${basename(file)}.${WRITER}.new`);
+  // A gateway's seccomp filter allows writing only to new files. An earlier attempt may have left this one behind.
+  await rm(next, { force: true });
+  const handle = await open(next, 'wx', 0o600);
   try {
     await handle.writeFile(text);
     await handle.sync();

@@ -208,6 +208,8 @@ const gatewaySchema = z.object({
   rings: z.array(ringSchema),
   pods: z.array(podSchema),
   apiServer: apiServerSchema,
+  /** Whether the gateway runs under its own seccomp filter. Missing before 0.4.0. */
+  isConfined: z.boolean().optional(),
   away,
 });
 export type GatewayStatus = Infer<typeof gatewaySchema>;

@@ -16,6 +16,8 @@ export interface GatewayState {
   readonly node: string;
   /** The namespace of the gateways' pods, if the chart has installed them. */
   readonly namespace?: string | undefined;
+  /** Why the gateway runs without its seccomp filter. Undefined if it has the filter. */
+  readonly whyUnconfined?: string | undefined;
   /** The pods on this node that the gateway's selector matches. */
   pods(): readonly LocalPodState[];
   /** The addresses of the pod that the named fence guards. */

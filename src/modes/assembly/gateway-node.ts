@@ -15,6 +15,8 @@ import type { ConfigWatch } from '../run/reload.ts';
 export interface GatewayNode {
   /** The environment variables of the gateway's process. */
   readonly environment: NodeJS.ProcessEnv;
+  /** Why the process runs without its seccomp filter. Undefined if it has the filter. */
+  readonly whyUnconfined?: string | undefined;
   readonly api: WritableApi;
   /** Creates each fence's engine, which is the part of the fence that forwards gossip. */
   readonly engines: FenceEnv['engines'];

@@ -241,6 +241,7 @@ export class GatewayAssembly {
     const view = createGatewayView({
       node: nodeName,
       namespace: installation?.namespace,
+      whyUnconfined: node.whyUnconfined,
       gateway,
       podIndex,
       unselectedAt: createUnselectedPodLookup(api, settings, clock),

@@ -11,6 +11,7 @@ import { qualifiedName } from './survey.ts';
 interface ViewOptions {
   readonly node: string;
   readonly namespace?: string | undefined;
+  readonly whyUnconfined?: string | undefined;
   readonly gateway: Pick<Gateway, 'pods' | 'unfencedPorts' | 'isRetired'>;
   readonly podIndex: Pick<PodIndex, 'hasSynced' | 'doubts' | 'peerText' | 'podAt' | 'podsOf'>;
   readonly cluster: GatewayState['cluster'];
@@ -24,6 +25,7 @@ interface ViewOptions {
 export function createGatewayView({
   node,
   namespace,
+  whyUnconfined,
   gateway,
   podIndex,
   cluster,
@@ -34,6 +36,7 @@ export function createGatewayView({
   return {
     node: escapeText(node),
     namespace,
+    whyUnconfined,
     pods: () => gateway.pods().map(podState),
     addressesOf: (fence) =>
       gateway.pods().find(({ plan }) => plan.fences.some(({ name }) => name === fence))?.pod.addresses ?? [],

@@ -133,11 +133,20 @@ export type FilterCalls = Pick<Syscalls, 'setBytes' | 'getBytes' | 'address'>;
  * failure (ENOMEM if net.core.optmem_max is too small).
  */
 export function attachFilter(calls: FilterCalls, fd: number, program: Buffer): string | undefined {
-  const place = Buffer.alloc(PROGRAM_BYTES);
-  place.writeUInt16LE(program.length / INSTRUCTION_BYTES);
+  return withProgramHeader(calls, program, (header) => calls.setBytes(fd, SOL_SOCKET, SO_ATTACH_FILTER, header));
+}
+
+/** Calls `install` with a struct sock_fprog that points to `program`. Returns the errno if that fails. */
+export function withProgramHeader(
+  calls: Pick<Syscalls, 'address'>,
+  program: Buffer,
+  install: (header: Buffer) => void,
+): string | undefined {
+  const header = Buffer.alloc(PROGRAM_BYTES);
+  header.writeUInt16LE(program.length / INSTRUCTION_BYTES);
   // The kernel copies the instructions before the call returns.
-  place.writeBigUInt64LE(BigInt(calls.address(program)), 8);
-  return errnoOf(() => calls.setBytes(fd, SOL_SOCKET, SO_ATTACH_FILTER, place));
+  header.writeBigUInt64LE(BigInt(calls.address(program)), 8);
+  return errnoOf(() => install(header));
 }
 
 /** Detaches the socket's filter. Returns the errno on failure (ENOENT if there was no filter). */

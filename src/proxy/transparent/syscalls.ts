@@ -78,6 +78,10 @@ const EPOLL_CTL_MOD = 3;
 export const EPOLL_DATA_AT = process.arch === 'x64' ? 4 : 8;
 export const EPOLL_EVENT_BYTES = EPOLL_DATA_AT + 8;
 
+const SYS_SECCOMP = process.arch === 'x64' ? 317 : 277;
+const SECCOMP_SET_MODE_FILTER = 1;
+const SECCOMP_FILTER_FLAG_TSYNC = 1;
+
 const CLONE_NEWNET = 0x4000_0000;
 
 const LINUX_CAPABILITY_VERSION_3 = 0x2008_0522;
@@ -197,6 +201,8 @@ function bindCalls(koffi: typeof import('koffi')) {
     capget: bind('int capget(void *, void *)'),
     capset: bind('int capset(void *, void *)'),
     setns: bind('int setns(int, int)'),
+    // The C library has no function for seccomp(2).
+    syscall: bind('long syscall(long, long, long, void *)'),
   };
   const errno = (): string => ERRNO_NAMES.get(koffi.errno()) ?? `errno ${koffi.errno()}`;
   const must = (call: string, result: number): number => {
@@ -365,6 +371,13 @@ function bindCalls(koffi: typeof import('koffi')) {
       const at = (bit >> 5) * 12;
       data.writeUInt32LE((data.readUInt32LE(at) | (1 << (bit & 31))) >>> 0, at);
       return raw.capset(header, data) === 0;
+    },
+    /** `program` is a struct sock_fprog. */
+    installSeccompFilter(program: Buffer, threads: 'all' | 'calling'): void {
+      const flags = threads === 'all' ? SECCOMP_FILTER_FLAG_TSYNC : 0;
+      // A positive result is the ID of a thread that cannot take the filter. No thread has it then.
+      if (must('seccomp', raw.syscall(SYS_SECCOMP, SECCOMP_SET_MODE_FILTER, flags, program)) > 0)
+        throw new SystemError('seccomp', 'ESRCH');
     },
   };
 }

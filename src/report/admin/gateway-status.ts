@@ -42,6 +42,7 @@ export async function gatewayStatus(gateway: GatewayState, state: ProcessState):
       lastAnswer: lastAnswerMs > 0 ? new Date(lastAnswerMs).toISOString() : null,
       problem: problem ?? null,
     },
+    isConfined: gateway.whyUnconfined === undefined,
     away: downtimeStatus(state.fences),
   };
 }

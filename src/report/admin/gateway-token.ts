@@ -3,7 +3,7 @@
  * Different kubelets update a mounted Secret up to 90 s apart, so after a token change, a newly started gateway could
  * share no token with the others for that long.
  */
-import { renameSync, writeFileSync } from 'node:fs';
+import { renameSync, rmSync, writeFileSync } from 'node:fs';
 import type { Clock } from '../../base/process/clock.ts';
 import type { Log } from '../../control/telemetry/log/log.ts';
 import type { KubernetesApi } from '../../inputs/kubernetes/api.ts';
@@ -112,7 +112,9 @@ export class GatewayToken {
     const file = env['GATEWAY_TOKENS_FILE'];
     if (!file) return;
     try {
-      writeFileSync(`${file}.new`, this.valid().join('\n'), { mode: 0o600 });
+      // The gateway's seccomp filter allows writing only to new files.
+      rmSync(`${file}.new`, { force: true });
+      writeFileSync(`${file}.new`, this.valid().join('\n'), { mode: 0o600, flag: 'wx' });
       renameSync(`${file}.new`, file);
     } catch (error) {
       log.warn(

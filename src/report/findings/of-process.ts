@@ -34,6 +34,7 @@ function gatewayFindings(gateway: GatewayState): (Finding | false)[] {
   return [
     !isKnown && found('pods_not_listed'),
     problem !== undefined && found('api_server_lost', problem, ''),
+    gateway.whyUnconfined !== undefined && found('gateway_unconfined', gateway.whyUnconfined),
     'why' in cluster && !cluster.isStandalone && found('no_leader', cluster.why),
   ];
 }

@@ -958,6 +958,16 @@ const ROWS = {
     isLoggedAtOnce: true,
     say: withFullStop,
   },
+  gateway_unconfined: {
+    scope: 'process',
+    level: 'problem',
+    alert: alert('GatewayUnconfined', 'warning', '15m'),
+    summary: 'A gateway runs without its seccomp filter, so an attacker who compromises it can take over its node.',
+    remedy: 'Allow the seccomp system call in its seccomp profile.',
+    isLoggedAtOnce: true,
+    say: (why: string) =>
+      `The gateway is unconfined, because ${why}. Its fences work, but an attacker who compromises it can take over its node.`,
+  },
   webhook_certificate_expires: {
     scope: 'process',
     level: 'problem',

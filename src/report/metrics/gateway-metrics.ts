@@ -44,6 +44,12 @@ export const GATEWAY_METRICS: readonly MetricSpec<GatewayState>[] = [
     read: (gateway) => [one('leader' in gateway.cluster() ? 1 : 0)],
   },
   {
+    name: 'ringfence_gateway_confined',
+    type: 'gauge',
+    help: '1 if the gateway runs under its own seccomp filter.',
+    read: (gateway) => [one(gateway.whyUnconfined === undefined ? 1 : 0)],
+  },
+  {
     name: 'ringfence_gateway_retired',
     type: 'gauge',
     help: '1 once the gateway has removed its nftables rules, as during an uninstall.',

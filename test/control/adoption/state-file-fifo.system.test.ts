@@ -1,12 +1,14 @@
 /** The tests of the state file that need `mkfifo`. */
 import { execFileSync } from 'node:child_process';
-import { createReadStream } from 'node:fs';
+import { closeSync, openSync } from 'node:fs';
+import { open } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
-import { openStateFile, temporaryPathOf, WRITE_WAIT_MS } from '../../../src/control/adoption/state-file.ts';
+import { openStateFile, WRITE_WAIT_MS } from '../../../src/control/adoption/state-file.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
 import { matches } from '../../matches.ts';
 
+const LIBUV_THREADS = 4;
 const BLUE = Buffer.from('blue');
 
 async function opened(file: string) {
@@ -18,9 +20,11 @@ async function opened(file: string) {
 
 t.test('a disk that hangs holds nobody up for long', async (t) => {
   const dir = t.testdir({});
-  const next = temporaryPathOf(join(dir, 'state.json'));
-  execFileSync('mkfifo', [next]);
+  const fifo = join(dir, 'fifo');
+  execFileSync('mkfifo', [fifo]);
   const { state, clock } = await opened(join(dir, 'state.json'));
+  // Opening a FIFO blocks until it has a writer, so no thread is left for other file operations.
+  const blocked = Array.from({ length: LIBUV_THREADS }, () => open(fifo, 'r'));
   let isOver = false;
   const saved = state.save('traces', BLUE, 'accept').then(() => {
     isOver = true;
@@ -29,7 +33,9 @@ t.test('a disk that hangs holds nobody up for long', async (t) => {
   t.equal(isOver, false);
   await clock.pass(1);
   await saved;
-  createReadStream(next).resume();
+  const writer = openSync(fifo, 'r+');
+  for (const handle of await Promise.all(blocked)) await handle.close();
+  closeSync(writer);
   await state.stop();
 });
 

@@ -134,6 +134,7 @@ const SAMPLES: { readonly [Code in FindingCode]: readonly FactsOf<Code>[] } = {
   })),
   join_needs_keys: [['10.0.0.2']],
   no_leader: [DETAIL],
+  gateway_unconfined: [DETAIL],
   shared_label: [DETAIL],
   start_unfenced: [undefined, DETAIL].map((newPodsProblem) => ({
     pods: ['traces/tempo-0'],

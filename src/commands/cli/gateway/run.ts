@@ -11,6 +11,7 @@ import { formatAddress, parseAddress } from '../../../core/protocol/address.ts';
 import { GatewayAssembly } from '../../../modes/assembly/gateway.ts';
 import type { GatewayNode } from '../../../modes/assembly/gateway-node.ts';
 import { listensIn, readSocketsIn } from '../../../modes/gateway/listeners.ts';
+import { confineProcess } from '../../../modes/gateway/node/confinement.ts';
 import { hasOwnNamespace, watchNetworkNamespaces } from '../../../modes/gateway/node/network-namespaces.ts';
 import { readCniResults } from '../../../modes/gateway/node/node-addresses.ts';
 import { openPodKernel } from '../../../modes/gateway/node/pod-kernel.ts';
@@ -46,6 +47,8 @@ export async function runGateway(file: string, flags: GatewayFlags): Promise<num
   if (nodeName === '') {
     throw new CliError(EXIT.usage, ['ringfence: the node name is missing: pass --node NAME, or set NODE_NAME']);
   }
+  const calls = await loadCalls();
+  const whyUnconfined = confineProcess(calls);
   const clock = SYSTEM_CLOCK;
   const assembly = new GatewayAssembly({ config, settings, nodeName, clock });
   const { log } = assembly;
@@ -58,9 +61,9 @@ export async function runGateway(file: string, flags: GatewayFlags): Promise<num
       `ringfence gateway started on node ${nodeName}`,
     );
     for (const { level, text } of config.notes) log[level]({}, text);
-    const calls = await loadCalls();
     const node: GatewayNode = {
       environment: process.env,
+      whyUnconfined,
       api,
       engines: createEngines(),
       scheduler: new InspectionScheduler(),
