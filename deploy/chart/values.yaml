@@ -94,7 +94,7 @@ tolerations: [{ operator: Exists }]
 # rbac: { create: true }
 
 # For the gateways and the uninstall hook's pods. The chart also disables service mesh injection for these pods,
-# and keeps them off Fargate and virtual nodes.
+# so the mesh's mTLS and authorization do not cover them. It keeps them off Fargate and virtual nodes.
 # podLabels: { team: sre }
 # podAnnotations: { prometheus.io/scrape: "true" }
 # affinity: {}

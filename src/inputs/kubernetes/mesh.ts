@@ -20,6 +20,8 @@ interface Mesh {
   readonly exclusions?: readonly [string, string];
   /** Whether the exclusion annotations also apply when set on a namespace. */
   readonly isInherited?: true;
+  /** Whether the proxies of other pods ignore a pod's exclusions, and keep sending mTLS to the excluded port. */
+  readonly peersIgnoreExclusions?: true;
 }
 
 const MESHES: readonly Mesh[] = [
@@ -32,6 +34,7 @@ const MESHES: readonly Mesh[] = [
       return 'sidecar.istio.io/status' in all || (isAsked && ofPod !== 'false' && ofNamespace !== 'disabled');
     },
     exclusions: ['traffic.sidecar.istio.io/excludeInboundPorts', 'traffic.sidecar.istio.io/excludeOutboundPorts'],
+    peersIgnoreExclusions: true,
   },
   {
     name: 'Istio ambient',
@@ -93,10 +96,24 @@ export function whyMeshTakes(
   const { name, exclusions, isInherited } = mesh;
   const taken = ports.filter((port) => !exclusions?.every((key) => lists((isInherited ? all : ofPod)[key], port)));
   if (taken.length === 0) return undefined;
-  const remedy = exclusions
-    ? `exclude the port from the mesh, by adding ${taken.join(',')} and the admin port 9746 to these pod annotations: ${exclusions.join(' and ')}`
-    : 'this mesh cannot exclude a port, so label the pod istio.io/dataplane-mode: none';
-  return `is in a service mesh (${name}) that intercepts its gossip port ${taken.join(' and ')}: ${remedy}`;
+  return `is in a service mesh (${name}) that intercepts its gossip port ${taken.join(' and ')}: ${adviceFor(mesh, taken)}`;
+}
+
+/** A gateway truncates a pod's whole reason to 500 bytes, so the details are in the manual. */
+function adviceFor({ exclusions, peersIgnoreExclusions }: Mesh, ports: readonly number[]): string {
+  const manual = 'docs/install/networks.md#service-meshes';
+  if (exclusions === undefined) {
+    return (
+      "this mesh cannot exclude a port. Keep the pod in the mesh, and protect the ring with the app's own cluster label. " +
+      `Leaving the mesh turns off mTLS and AuthorizationPolicies on all of the pod's ports (${manual})`
+    );
+  }
+  const exclude =
+    `exclude the port by adding ${ports.join(',')} and the admin port 9746 to the pod annotations ${exclusions.join(' and ')}. ` +
+    "Those ports lose the mesh's mTLS and authorization";
+  return peersIgnoreExclusions
+    ? `first turn off mTLS for the port, or the ring splits during the rollout (${manual}). Then ${exclude}`
+    : exclude;
 }
 
 /** Whether `list`, which has ports and ranges such as `80,7000-8000`, includes `port`. */

@@ -25,9 +25,33 @@ t.test("a namespace's exclusions count for Linkerd only, unless the pod has its 
   matches(t, whyMeshTakes([7946], {}, istio('7946', '7946')), /Istio/);
 });
 
+t.test('the advice says what an excluded port loses, and only Istio needs mTLS turned off first', async (t) => {
+  const withIstio = whyMeshTakes([7946], istio('', ''));
+  matches(t, withIstio, /first turn off mTLS.*ring splits.*Then exclude.*lose the mesh's mTLS and authorization/);
+  const withLinkerd = whyMeshTakes([7946], { 'linkerd.io/inject': 'enabled' });
+  matches(t, withLinkerd, /7946: exclude the port.*lose the mesh's mTLS and authorization/);
+});
+
+t.test('an ambient pod is advised to stay in the mesh, and to use a cluster label', async (t) => {
+  const why = whyMeshTakes([7946], {}, { 'istio.io/dataplane-mode': 'ambient' });
+  matches(t, why, /Keep the pod in the mesh.*cluster label.*turns off mTLS and AuthorizationPolicies on all/);
+  t.notOk(why?.includes('dataplane-mode'));
+});
+
+t.test("the advice fits in the 500 bytes of a gateway's status", async (t) => {
+  const pods = [
+    istio('', ''),
+    { 'ambient.istio.io/redirection': 'enabled' },
+    { 'consul.hashicorp.com/connect-inject': 'true' },
+  ];
+  for (const pod of pods) {
+    const { length } = `has no fence, because it ${whyMeshTakes([8301, 8302], pod)}`;
+    t.ok(length <= 500, `${meshOf(pod)?.name}: ${length} bytes`);
+  }
+});
+
 t.test('a pod can leave an ambient namespace', async (t) => {
   const ambient = { 'istio.io/dataplane-mode': 'ambient' };
-  matches(t, whyMeshTakes([7946], {}, ambient), /label the pod istio.io\/dataplane-mode: none$/);
   t.equal(whyMeshTakes([7946], { 'istio.io/dataplane-mode': 'none' }, ambient), undefined);
 });
 

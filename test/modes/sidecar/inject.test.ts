@@ -205,7 +205,11 @@ t.test('a member that cannot have a sidecar is told why, and the way out', async
     [member({ 'sidecar.istio.io/status': '{}' }), /Istio.*adding 7946 .*excludeInboundPorts/],
     [member({ 'linkerd.io/inject': 'enabled' }), /Linkerd.*skip-outbound-ports/],
     [member(), /Istio/, { namespaceLabels: { 'istio-injection': 'enabled' } }],
-    [member(), /dataplane-mode: none/, { namespaceLabels: { 'istio.io/dataplane-mode': 'ambient' } }],
+    [
+      member(),
+      /Istio ambient.*Keep the pod in the mesh/,
+      { namespaceLabels: { 'istio.io/dataplane-mode': 'ambient' } },
+    ],
     [member(), /baseline.*ReplicaSet.*listen mode.*cannot advance beyond accept/, level('baseline')],
     [member({ 'app-port': '7947', stage: 'enforce' }), /cut off above accept/],
     [member({ 'app-port': '7946' }), /move the app to an unused port/],
