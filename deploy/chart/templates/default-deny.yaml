@@ -40,9 +40,9 @@ spec:
       from: {{ concat (list $gateways $hooks) .Values.networkPolicy.from | toJson }}
   egress:
     - {{ toJson $toApiServer }}
-    # Other gateways, and for `ringfence stage --fleet` the fences in member pods.
+    # Other gateways, and for `ringfence stage --fleet` the fences in member pods. Members have no common label.
+    # A selector for all pods is costly: AWS's controller lists their addresses, and updates each gateway on every change.
     - ports: {{ toJson $admin }}
-      to: [{ namespaceSelector: {} }]
     # For admit.dns. No selector matches a node-local DNS cache.
     {{- range ternary (list 53 5353) (list 53) (not (empty (include "ringfence.is-openshift" .))) }}
     - ports: [{ port: {{ . }}, protocol: UDP }, { port: {{ . }}, protocol: TCP }]

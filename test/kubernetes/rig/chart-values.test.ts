@@ -168,6 +168,11 @@ t.test('NetworkPolicies', { skip }, async (t) => {
     byDefault.map(({ spec }) => spec.egress[0]),
     Array(3).fill({ ports: [{ port: 443 }, { port: 6443 }] }),
   );
+  t.strictSame(
+    byDefault[0].spec.egress[1],
+    { ports: [{ port: 9746 }] },
+    "the gateways' egress selects no pods, so pod changes do not update it",
+  );
   const to = [{ ipBlock: { cidr: '10.0.0.0/28' } }];
   const from = [{ namespaceSelector: { matchLabels: { name: 'monitoring' } } }];
   const narrowed = policiesOf({ defaultDeny: true, from, apiServer: { to, ports: [8443] } });
