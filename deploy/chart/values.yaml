@@ -132,5 +132,6 @@ networkPolicy:
   from: []
   # For a namespace with a default-deny policy. Allows the connections that Ringfence needs: docs/install/networks.md.
   # defaultDeny: true
-  # Narrows that egress to the API server. By default, its ports are allowed to any address.
-  # apiServer: { to: [{ ipBlock: { cidr: 10.0.0.0/28 } }], ports: [443] }
+  # The API server's ports, which are allowed to any address. `apiServer.to` restricts that to a list of NetworkPolicy peers.
+  # With Cilium, leave `to` unset: by default an ipBlock matches no node, so it can block the API server.
+  # apiServer: { ports: [443, 6443] }
