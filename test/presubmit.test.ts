@@ -322,3 +322,13 @@ t.test('no test uses a loose assertion', async (t) => {
     t.strictSame(looseAssertions('x.ts', `t.${name}(found, {});`), [`x.ts:1: t.${name}`], `t.${name} is found`);
   t.strictSame(looseAssertions('x.ts', 't.strictSame(set.has(a), text.match(b)); t.throws(run, /why/);'), []);
 });
+
+t.test('the base image names its Debian release, and the image tests use the same one', async (t) => {
+  const read = (file: string) => readFileSync(path.join(ROOT, file), 'utf8');
+  const bases = [...new Set(read('Dockerfile').match(/(?<=^FROM )node:\S+/gm))];
+  t.equal(bases.length, 1);
+  const [base = ''] = bases;
+  matches(t, base, /^node:\d+-[a-z]+-slim$/);
+  for (const file of ['test/kubernetes/rig/base-image.sh', 'test/kubernetes/rig/image.ts', 'test/long/buildkit.sh'])
+    t.ok(read(file).includes(base), file);
+});

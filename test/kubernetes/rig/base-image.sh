@@ -2,11 +2,16 @@
 # Builds a stand-in for the Dockerfile's base image, because the tests may not pull from a registry. Like the real one,
 # it is a slim Debian with Node.js, its headers and docs, npm, corepack and yarn. These come from the npm registry.
 set -euo pipefail
-name=docker.io/library/node:24-slim
+name=docker.io/library/node:24-bookworm-slim
+# The tests also build releases up to 0.3.0, whose Dockerfiles use this name.
+unpinned_name=docker.io/library/node:24-slim
 yarn_version=1.22.22
 buildah() { command buildah --storage-driver vfs "$@"; }
 # The real image sets this variable too. A cached stand-in without it is incomplete, and is replaced.
-[[ $(buildah inspect --type image "$name" 2>/dev/null) == *YARN_VERSION=* ]] && exit 0
+if [[ $(buildah inspect --type image "$unpinned_name" 2>/dev/null) == *YARN_VERSION=* ]]; then
+  buildah tag "$unpinned_name" "$name"
+  exit 0
+fi
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
 root=$dir/root
@@ -47,4 +52,5 @@ container=$(buildah from scratch)
 buildah copy -q "$container" "$root" / >/dev/null
 buildah config --env PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin \
   --env "YARN_VERSION=$yarn_version" "$container"
-buildah commit -q --rm "$container" "$name" >/dev/null
+buildah commit -q --rm "$container" "$unpinned_name" >/dev/null
+buildah tag "$unpinned_name" "$name"
