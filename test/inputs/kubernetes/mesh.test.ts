@@ -34,7 +34,11 @@ t.test('the advice says what an excluded port loses, and only Istio needs mTLS t
 
 t.test('an ambient pod is advised to stay in the mesh, and to use a cluster label', async (t) => {
   const why = whyMeshTakes([7946], {}, { 'istio.io/dataplane-mode': 'ambient' });
-  matches(t, why, /Keep the pod in the mesh.*cluster label.*turns off mTLS and AuthorizationPolicies on all/);
+  matches(
+    t,
+    why,
+    /Keep the pod in the mesh.*cluster label.*single rollout splits.*turns off mTLS and AuthorizationPolicies on all/,
+  );
   t.notOk(why?.includes('dataplane-mode'));
 });
 
