@@ -86,7 +86,7 @@ export function searchPods(
   );
 }
 
-function podPaths(namespaces: readonly string[]): readonly string[] {
+export function podPaths(namespaces: readonly string[]): readonly string[] {
   const named = [...new Set(namespaces)].map((name) => `/api/v1/namespaces/${encodeURIComponent(name)}/pods`);
   return named.length === 0 ? ['/api/v1/pods'] : named;
 }

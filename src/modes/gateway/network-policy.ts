@@ -5,13 +5,25 @@
  */
 
 import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
+import type { DeclaredPort, PodPorts } from '../../inputs/kubernetes/declared-ports.ts';
 import { APP_NAME_LABEL } from './known-apps.ts';
 import type { RingSurvey, SurveyedMember } from './survey.ts';
+
+export interface NetworkPolicy {
+  readonly apiVersion: string;
+  readonly kind: string;
+  readonly metadata: { readonly name: string; readonly namespace: string };
+  readonly spec: {
+    readonly podSelector: object;
+    readonly policyTypes: readonly string[];
+    readonly ingress: readonly { readonly from?: readonly object[]; readonly ports: readonly object[] }[];
+  };
+}
 
 export interface RingPolicies {
   readonly cluster: string;
   /** The NetworkPolicy objects, one for each namespace of the ring. */
-  readonly policies: readonly object[];
+  readonly policies: readonly NetworkPolicy[];
   /**
    * Why no policies could be generated. The text is printed after the ring's name, as in "<ring> has members with
    * hostNetwork".
@@ -22,9 +34,16 @@ export interface RingPolicies {
 export interface PolicyOptions {
   /** Omits the rule that keeps the members' other ports open. */
   readonly gossipOnly: boolean;
+  /** All pods in the members' namespaces. A policy also selects pods that do not gossip, such as a release's caches. */
+  readonly pods: readonly PodPorts[];
+  /** The port on which fences query each other. A pod with a gateway's fence does not declare it. */
+  readonly adminPort: number;
 }
 
 const PORT_MAX = 65_535;
+const PROTOCOLS = ['TCP', 'UDP'];
+/** The number of ports and ranges that the Amazon VPC CNI supports for one peer. */
+const AWS_PORTS_MAX = 24;
 
 export function policiesFor(
   rings: readonly RingSurvey[],
@@ -105,10 +124,10 @@ function policy(
   all: readonly string[],
   matchLabels: Readonly<Record<string, string>>,
   ports: readonly number[],
-  { gossipOnly }: PolicyOptions,
-): object {
+  options: PolicyOptions,
+): NetworkPolicy {
   const both = (port: number, endPort = port) =>
-    ['TCP', 'UDP'].map((protocol) => ({ protocol, port, ...(endPort === port ? {} : { endPort }) }));
+    PROTOCOLS.map((protocol) => ({ protocol, port, ...(endPort === port ? {} : { endPort }) }));
   const gossipRule = {
     from: all.map((name) => ({
       namespaceSelector: { matchLabels: { 'kubernetes.io/metadata.name': name } },
@@ -118,7 +137,10 @@ function policy(
   };
   // Once a policy selects a pod, all traffic that no policy allows is denied. This rule keeps the other ports open.
   // Policies are additive, so it also opens the ports that a default-deny policy had closed.
-  const otherPortsRule = { ports: otherPortRanges(ports).flatMap(([first, last]) => both(first, last)) };
+  const ranges = otherPortRanges(ports).flatMap(([first, last]) => both(first, last));
+  // A network plugin without endPort allows only the first port of a range, so the known ports are also listed singly.
+  const singles = knownPorts(namespace, matchLabels, options).filter(({ port }) => !ports.includes(port));
+  const otherPortsRule = { ports: [...ranges, ...singles] };
   return {
     apiVersion: 'networking.k8s.io/v1',
     kind: 'NetworkPolicy',
@@ -134,9 +156,32 @@ function policy(
     spec: {
       podSelector: { matchLabels },
       policyTypes: ['Ingress'],
-      ingress: gossipOnly ? [gossipRule] : [gossipRule, otherPortsRule],
+      ingress: options.gossipOnly ? [gossipRule] : [gossipRule, otherPortsRule],
     },
   };
+}
+
+/** Returns the admin port, and the TCP and UDP ports that the selected pods declare, sorted and without duplicates. */
+function knownPorts(
+  namespace: string,
+  matchLabels: Readonly<Record<string, string>>,
+  { pods, adminPort }: PolicyOptions,
+): readonly DeclaredPort[] {
+  const isSelected = (pod: PodPorts) =>
+    pod.namespace === namespace && Object.entries(matchLabels).every(([key, value]) => pod.labels[key] === value);
+  const known = pods.filter(isSelected).flatMap(({ ports }) => ports);
+  if (adminPort !== 0) known.push({ protocol: 'TCP', port: adminPort });
+  return PROTOCOLS.flatMap((protocol) => {
+    const numbers = new Set(known.filter((one) => one.protocol === protocol).map(({ port }) => port));
+    return [...numbers].sort((a, b) => a - b).map((port) => ({ protocol, port }));
+  });
+}
+
+/** Returns a warning if the policy lists more ports than the Amazon VPC CNI supports. */
+export function portLimitWarning({ spec }: NetworkPolicy): string | undefined {
+  const { length } = spec.ingress.flatMap(({ ports }) => ports);
+  if (length <= AWS_PORTS_MAX) return undefined;
+  return `warning: this policy lists ${length} ports and ranges, but the Amazon VPC CNI supports ${AWS_PORTS_MAX}. There, delete the single ports that a range covers.`;
 }
 
 /** Returns the port ranges that `ports` does not cover. `ports` must be sorted. */

@@ -59,9 +59,14 @@ export async function readPods(
   api: KubernetesApi,
   { selector, namespaces }: GatewayFile,
 ): Promise<readonly PodFacts[]> {
+  const pods = await exitOnApiError(listMembers(api, { selector, namespaces }));
+  return withNamespaces(pods, await exitOnApiError(listNamespaces(api, namespaces)));
+}
+
+/** Turns an ApiError into a CliError with exit code 1. */
+export async function exitOnApiError<T>(request: Promise<T>): Promise<T> {
   try {
-    const pods = await listMembers(api, { selector, namespaces });
-    return withNamespaces(pods, await listNamespaces(api, namespaces));
+    return await request;
   } catch (error) {
     if (!(error instanceof ApiError)) throw error;
     throw new CliError(EXIT.failure, [`ringfence: ${oneLine(error.message)}`], { cause: error });

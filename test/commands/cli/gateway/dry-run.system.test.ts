@@ -220,6 +220,12 @@ t.test('network policies warn that they open the other ports', async (t) => {
     t.equal(parse(document).spec.ingress.filter((rule: object) => !('from' in rule)).length, 1);
   }
   t.equal(parse(documents[0] ?? '').spec.podSelector.matchLabels.alertmanager, 'main');
+  const singles = parse(documents[1] ?? '').spec.ingress[1].ports.filter((port: object) => !('endPort' in port));
+  t.strictSame(
+    singles,
+    [3_200, 9_095, 9_746].map((port) => ({ protocol: 'TCP', port })),
+    'a network plugin without endPort keeps the declared ports open',
+  );
 });
 
 t.test('with --gossip-only, a network policy allows only gossip between the members', async (t) => {
