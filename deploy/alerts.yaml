@@ -626,6 +626,15 @@ groups:
           summary: "{{ with $labels.cluster }}In {{ . }}: {{ end }}The state file cannot be written, so a fence may restart at a different stage."
           description: Make the directory of `stateFile` writable.
           runbook_url: docs/oncall/findings.md#ringfencestatenotsaved
+      - alert: RingfenceGatewayUnconfined
+        expr: max by (cluster, ring, code) (ringfence_finding{code=~"gateway_unconfined"})
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ with $labels.cluster }}In {{ . }}: {{ end }}A gateway lacks its seccomp filter, so compromising it compromises its node."
+          description: Allow the `seccomp` system call.
+          runbook_url: docs/oncall/findings.md#ringfencegatewayunconfined
       - alert: RingfenceWebhookCertificateExpires
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"webhook_certificate_expires"})
         for: 15m

@@ -124,7 +124,9 @@ async function probeEverywhere(probeCall, loader) {
   const inThread = () =>
     new Promise((resolve, reject) => {
       const source = `require('node:worker_threads').parentPort.postMessage(${probeCall})`;
-      new Worker(source, { eval: true, execArgv: [], trackUnmanagedFds: false }).on('message', resolve).on('error', reject);
+      new Worker(source, { eval: true, execArgv: [], trackUnmanagedFds: false })
+        .on('message', resolve)
+        .on('error', reject);
     });
   const reader = ['ringfence-rights', '--inh-caps=+dac_read_search', '--ambient-caps=+dac_read_search'];
   return {
