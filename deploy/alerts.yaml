@@ -633,7 +633,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ with $labels.cluster }}In {{ . }}: {{ end }}A gateway lacks its seccomp filter, so compromising it compromises its node."
-          description: Allow the `seccomp` system call.
+          description: "`ringfence status` shows the cause."
           runbook_url: docs/oncall/findings.md#ringfencegatewayunconfined
       - alert: RingfenceWebhookCertificateExpires
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"webhook_certificate_expires"})

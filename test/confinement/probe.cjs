@@ -79,10 +79,19 @@ function probe(entry, directory) {
     io_uring: () => fs.closeSync(call([425], 1, struct())),
     "writing to another process's memory": () => fs.closeSync(fs.openSync(`/proc/${child.pid}/mem`, 'r+')),
     'writing to an existing file': () => fs.appendFileSync(file, 'x'),
+    'writing with openat2': () => fs.closeSync(call([437], AT_FDCWD, file, struct(fs.constants.O_WRONLY), 24)),
+    truncate: () => call([76, 45], file),
+    'truncating while opening': () => fs.closeSync(fs.openSync(file, fs.constants.O_TRUNC)),
+    // No bytes.
+    process_vm_writev: () => call([311, 271], child.pid),
+    // F_SETSIG
+    'SIGUSR1 for I/O': () => call([72, 25], fd, 10, SIGUSR1),
     // PTRACE_SEIZE
     ptrace: () => call([101, 117], 0x4206, child.pid),
     SIGUSR1: () => call([62, 129], child.pid, SIGUSR1),
     ...(process.arch === 'x64' && {
+      'writing with open': () => fs.closeSync(call([2], file, fs.constants.O_WRONLY)),
+      creat: () => fs.closeSync(call([85], file, 0o600)),
       '32-bit calls'() {
         // mov eax, 20 (getpid); int 0x80; ret
         const code = Buffer.from('b814000000cd80c3', 'hex');

@@ -160,7 +160,7 @@ export const LIMITS: readonly Limit[] = [
     periods: (harm, { faults }) => ofEither(harm, faults, 'stages_apart'),
   },
   {
-    name: 'a gateway that is down or lacks the API server cannot follow a forced stage',
+    name: 'a gateway that is down or cannot reach the API server cannot follow a forced stage',
     page: 'docs/design/gateways.md#steps',
     kinds: LOSSES,
     mayLast: false,

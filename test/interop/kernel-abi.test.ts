@@ -92,7 +92,7 @@ const CONSTANTS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   'src/commands/cli/gateway/run.ts': sameNames('CAP_SYS_ADMIN'),
   'src/modes/gateway/node/seccomp-filter.ts': {
     ...sameNames('EPERM', 'ENOTTY', 'ENOSYS', 'CLONE_NEWNET', 'O_ACCMODE', 'O_RDONLY', 'SIGUSR1', 'F_SETSIG'),
-    ...sameNames('MADV_HWPOISON', 'SECCOMP_RET_ALLOW', 'SECCOMP_RET_ERRNO'),
+    ...sameNames('O_TRUNC', 'MADV_HWPOISON', 'SECCOMP_RET_ALLOW', 'SECCOMP_RET_ERRNO'),
     // glibc's header lacks this one.
     'MADV_SOFT_OFFLINE - 1': 'MADV_HWPOISON',
     NEW_NAMESPACES: ['NS', 'CGROUP', 'UTS', 'IPC', 'USER', 'PID', 'NET'].map((kind) => `CLONE_NEW${kind}`).join(' | '),

@@ -35,6 +35,6 @@ t.test('a confined gateway on a real node', { skip: requireNodes() }, async (t) 
       directory: '/var/lib/ringfence',
       run: (script) => exec('node', '-e', script),
     });
-    t.strictSame(alreadyDenied, ['keyrings', 'io_uring'], "containerd's default profile denies only these");
+    t.strictSame(alreadyDenied, ['keyrings'], "this containerd's default profile denies only these");
   });
 });

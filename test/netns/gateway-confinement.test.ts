@@ -60,7 +60,7 @@ t.test(
     matches(
       t,
       summary,
-      /PROBLEM: The gateway is unconfined, because the kernel refused the seccomp filter \(EPERM\)\./,
+      /PROBLEM: The gateway is unconfined, because the kernel refused the seccomp filter \(EPERM\): allow/,
     );
   },
 );

@@ -14,7 +14,7 @@ export interface Usage {
 }
 
 export async function usageOf(cluster: Cluster, node: NodeNumber): Promise<Usage> {
-  const script = `cd /proc/$(pgrep -o -f 'ringfence[.]js gateway'); cat status
+  const script = `cd /proc/$(pgrep -o -f '^node .*ringfence[.]js gateway'); cat status
     echo "Descriptors: $(ls fd | wc -l)"; echo "Namespaces: $(stat -L -f -c %T fd/* 2>/dev/null | grep -c nsfs)"`;
   const text = await cluster.onNode(node, 'sh', '-ec', script);
   return {

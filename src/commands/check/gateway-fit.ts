@@ -126,7 +126,7 @@ export function judgeFit({ rings, nodes, namespaces, isInstalled, target, chart 
       : [
           `The namespace ${NAMESPACE} enforces the Pod Security level ${level}. The install command changes it to privileged.`,
         ]),
-    'A gateway needs the Pod Security level privileged, and can reach all pod traffic on its node. This check cannot see kernel modules or admission policies.',
+    'A gateway needs the Pod Security level privileged, and can read and change all pod traffic on its node. This check cannot see kernel modules or admission policies.',
   ];
   const kubectl = commandFor('kubectl', target);
   const helm = commandFor('helm', target);

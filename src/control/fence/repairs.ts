@@ -1,8 +1,8 @@
 /**
- * Repairs the app's member table. The app may lack members after a failed join or a network partition
- * (identity/join-retries.ts), or may have met another ring before its fence started (identity/foreign-removal.ts). On
- * request, the fence also reconnects the halves of any other split ring (identity/rejoin.ts). This file gives those
- * modules access to the app, the app's peers and the fence's view of the ring.
+ * Repairs the app's member table. The app may lack members after a failed join (identity/join-retries.ts) or a network
+ * partition (identity/survivors.ts), or may have met another ring before its fence started
+ * (identity/foreign-removal.ts). On request, the fence also reconnects the halves of any other split ring
+ * (identity/rejoin.ts). This file gives those modules access to the app, its peers and the fence's view of the ring.
  */
 
 import type { Contact } from '../../core/gossip/open-joins.ts';
@@ -12,9 +12,10 @@ import type { PushPullNode } from '../../core/protocol/messages.ts';
 import { ownershipLookup } from '../adoption/readiness/ownership.ts';
 import type { CutOffWatch } from '../identity/cut-off.ts';
 import { createForeignRemoval } from '../identity/foreign-removal.ts';
-import { createJoinRetries, type JoinRetries } from '../identity/join-retries.ts';
+import { createJoinRetries, type IntroductionOptions, type JoinRetries } from '../identity/join-retries.ts';
 import type { JoinFacts } from '../identity/join-veto.ts';
 import { type Rejoined, type RejoinOptions, rejoin } from '../identity/rejoin.ts';
+import { reconnectSurvivors, type SurvivorOptions } from '../identity/survivors.ts';
 import { fencesOfRing } from '../probe/fleet.ts';
 import { type PushPullAnswer, pushPull } from '../probe/push-pull.ts';
 import { createSingleFlight } from '../probe/shared-answers.ts';
@@ -77,20 +78,30 @@ export function composeRepairs(parts: Parts, adoption: FenceAdoption, watch: () 
       isAdmitted: (address) => own.has(address) || admits(address),
     };
   };
-  const lateJoins = createJoinRetries({
+  let isStopped = false;
+  const unlessStopped =
+    (send: Send): Send =>
+    async (contact, rows) =>
+      isStopped ? { outcome: 'failed' } : send(contact, rows);
+  const introduction: Omit<IntroductionOptions, 'onJoined'> = {
     port,
     portAt,
+    probeOwnership: identity.probeOwnership,
+    facts: () => factsWith((address) => context.admission().admits(address) || parts.proofs.ownLabelMs(address) > 0),
+    quarantine: () => gossip.quarantineSet(context.now()),
+    isLocal: own.has,
+    toPeer: unlessStopped(toPeer),
+    toApp: unlessStopped(toApp),
+  };
+  const lateJoins = createJoinRetries({
+    ...introduction,
     // The fence retries joins only with these addresses. At `observe` it must not affect the ring. So at that stage it
     // retries a join only if Ringfence is known to have blocked that join, for example while the stage was higher.
     listed: () => [
       ...lostJoins().map(({ address }) => address),
       ...(machine.stage() === 'observe' ? [] : admission.listed()),
     ],
-    probeOwnership: identity.probeOwnership,
     cutOffAt: (address) => lostJoins().find((one) => one.address === address)?.name,
-    facts: () => factsWith((address) => context.admission().admits(address) || parts.proofs.ownLabelMs(address) > 0),
-    quarantine: () => gossip.quarantineSet(context.now()),
-    isLocal: own.has,
     clock,
     joins: {
       close(address) {
@@ -108,24 +119,32 @@ export function composeRepairs(parts: Parts, adoption: FenceAdoption, watch: () 
       },
       renew: (address, atMs) => openJoins.renew(address, atMs),
     },
-    survivors() {
-      const addresses = identity.missing.survivors();
-      const transport = addresses.length > 0 ? parts.app.transport() : undefined;
-      return transport === undefined ? [] : addresses.map((address) => ({ address, transport, atMs: clock.now() }));
-    },
-    toPeer,
-    toApp,
     onJoined(name, address) {
       const who = `${escapeText(name)} ${address}`;
       parts.log(
         'info',
-        `retried a join with ${who} on the app's behalf, using a push/pull. Both were running, but a failed join or a network partition had separated them`,
+        `retried a join with ${who} on the app's behalf, using a push/pull. The first attempt failed while either the app or that peer had no fence yet`,
         {
           peer: address,
         },
       );
     },
   });
+  const survivors: SurvivorOptions = {
+    ...introduction,
+    clock,
+    survivors() {
+      // At `observe`, the fence must not affect the ring.
+      const addresses = machine.stage() === 'observe' ? [] : identity.missing.survivors();
+      const transport = addresses.length > 0 ? parts.app.transport() : undefined;
+      return transport === undefined ? [] : addresses.map((address) => ({ address, transport, atMs: clock.now() }));
+    },
+    onJoined(name, address) {
+      const text = `reconnected the app with ${escapeText(name)} ${address}, which was declared dead but is running`;
+      parts.log('info', text, { peer: address });
+    },
+  };
+  let stopSurvivors = () => {};
   const removal = createForeignRemoval({
     clock,
     async toApp(contact, rows) {
@@ -149,7 +168,6 @@ export function composeRepairs(parts: Parts, adoption: FenceAdoption, watch: () 
       );
     },
   });
-  let isStopped = false;
   const rejoinNow: Repairs['rejoin'] = async () => {
     const ring = rejoinFactsOf(parts, adoption);
     if (typeof ring === 'string') return ring;
@@ -158,8 +176,8 @@ export function composeRepairs(parts: Parts, adoption: FenceAdoption, watch: () 
     const transport = parts.app.transport();
     if (transport === undefined)
       return 'the fence has not seen any gossip from its app yet; run the command on another member';
-    const send = async (to: Send, address: string, rows: readonly PushPullNode[]): Promise<PushPullAnswer> =>
-      isStopped ? { outcome: 'failed' } : to({ address, transport }, rows);
+    const send = (to: Send, address: string, rows: readonly PushPullNode[]): Promise<PushPullAnswer> =>
+      unlessStopped(to)({ address, transport }, rows);
     const members = await rejoin({
       ...ring,
       facts: () => factsWith((address) => admission.namedBy(address) !== undefined),
@@ -182,11 +200,13 @@ export function composeRepairs(parts: Parts, adoption: FenceAdoption, watch: () 
     start() {
       lateJoins.start();
       removal.start();
+      stopSurvivors = reconnectSurvivors(survivors);
     },
     stop() {
       isStopped = true;
       lateJoins.stop();
       removal.stop();
+      stopSurvivors();
     },
   };
 }

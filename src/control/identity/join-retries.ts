@@ -1,20 +1,16 @@
 /**
- * Joins the app and a peer that are separate, possibly because of a fence. There are two cases:
- * - A join failed because one of the two members had no fence yet (gossip/open-joins.ts).
- * - The app declared the peer dead, but the peer is running (missing-members.ts). Fences withhold gossip from a member
- *   that does not respond, so they can prevent memberlist's own recovery from a short network partition.
- *
- * Once the peer is proven to belong to this ring, the fence introduces the app and the peer to each other with
- * push/pulls. Each of the two receives only the row that describes the other, and no member table or app state. So the
- * introduction cannot transfer another ring's members or data. The two members learn the rest through their own gossip,
- * which passes through their fences.
+ * Retries a join that failed because one of the two members had no fence yet (gossip/open-joins.ts). Once the peer is
+ * proven to belong to this ring, the fence introduces the app and the peer to each other with push/pulls. Each of the
+ * two receives only the row that describes the other, and no member table or app state. So the introduction cannot
+ * transfer another ring's members or data. The two members learn the rest through their own gossip, which passes
+ * through their fences.
  */
 
 import { Backoff } from '../../base/process/backoff.ts';
 import { type Clock, every } from '../../base/process/clock.ts';
 import { addressText } from '../../core/gossip/gossip.ts';
 import type { QuarantineSet } from '../../core/gossip/merge/quarantine.ts';
-import type { Contact, OpenJoin, OpenJoins } from '../../core/gossip/open-joins.ts';
+import type { OpenJoin, OpenJoins } from '../../core/gossip/open-joins.ts';
 import { NODE_STATE, type PushPullNode } from '../../core/protocol/messages.ts';
 import type { PushPullAnswer } from '../probe/push-pull.ts';
 import { halfOf, type JoinFacts, type MemberTableAnswer, type Veto, vetoOfLateJoin } from './join-veto.ts';
@@ -34,20 +30,11 @@ const TRIED_AT_ONCE = 4;
 
 type Rows = readonly PushPullNode[];
 
-export interface JoinRetriesOptions {
-  readonly clock: Clock;
-  readonly joins: Pick<OpenJoins, 'all' | 'close' | 'renew'>;
-  /** Returns the members that the app has declared dead, although they are running. */
-  survivors(): readonly Contact[];
+export interface IntroductionOptions {
   /** The app's gossip port. */
   readonly port: number;
   /** Returns the gossip port of the peer at the address. */
   portAt(address: string): number;
-  /**
-   * Returns the addresses that DNS or the API server lists for the ring. Only joins with these addresses are retried. A
-   * listed address may still belong to a pod outside the ring.
-   */
-  listed(): readonly string[];
   /**
    * Whether the peer that now has this address responds with this ring's cluster label, or has a fence of this ring.
    * The promise never rejects.
@@ -69,6 +56,18 @@ export interface JoinRetriesOptions {
   toPeer(join: OpenJoin, rows: Rows): Promise<PushPullAnswer>;
   toApp(join: OpenJoin, rows: Rows): Promise<PushPullAnswer>;
   onJoined(name: string, address: string): void;
+  /** A further check of the two member tables. By default, there is none. */
+  mayJoin?(ofApp: MemberTableAnswer, ofPeer: MemberTableAnswer): boolean;
+}
+
+export interface JoinRetriesOptions extends IntroductionOptions {
+  readonly clock: Clock;
+  readonly joins: Pick<OpenJoins, 'all' | 'close' | 'renew'>;
+  /**
+   * Returns the addresses that DNS or the API server lists for the ring. Only joins with these addresses are retried. A
+   * listed address may still belong to a pod outside the ring.
+   */
+  listed(): readonly string[];
 }
 
 /**
@@ -100,7 +99,6 @@ export interface JoinRetries {
 type Outcome = 'joined' | 'rows_sent' | 'unproven' | 'later' | 'encrypted' | Veto;
 
 interface Attempt {
-  join: OpenJoin;
   isRunning: boolean;
   /** The number of attempts that reached a member. */
   tries: number;
@@ -112,13 +110,11 @@ interface Attempt {
 export function createJoinRetries(options: JoinRetriesOptions): JoinRetries {
   const { clock, joins } = options;
   const attempts = new Map<string, Attempt>();
-  let openAddresses = new Set<string>();
   let running = 0;
   let isStopped = false;
   let cancel = () => {};
 
-  const run = async (attempt: Attempt) => {
-    const { join } = attempt;
+  const run = async (join: OpenJoin, attempt: Attempt) => {
     attempt.isRunning = true;
     running++;
     const unlessStopped =
@@ -141,32 +137,25 @@ export function createJoinRetries(options: JoinRetriesOptions): JoinRetries {
   const poll = () => {
     const nowMs = clock.now();
     const open = joins.all(nowMs);
-    const survivors = options.survivors();
-    openAddresses = new Set(open.map(({ address }) => address));
-    if (open.length === 0 && survivors.length === 0 && attempts.size === 0) return;
-    // A survivor is no longer missing once it has been introduced. One more attempt confirms that, and reports it.
-    const unconfirmed = [...attempts.values()].flatMap(({ join, outcome, tries }) =>
-      outcome === 'rows_sent' && tries < QUICK_TRIES ? join : [],
-    );
+    if (open.length === 0 && attempts.size === 0) return;
     const listed = new Set(options.listed());
-    const candidates = [...unconfirmed, ...survivors, ...open].filter(({ address }) => listed.has(address));
-    const wanted = new Map(candidates.map((join) => [join.address, join]));
+    const wanted = new Map(open.filter(({ address }) => listed.has(address)).map((join) => [join.address, join]));
     for (const [address, { isRunning }] of attempts) if (!isRunning && !wanted.has(address)) attempts.delete(address);
-    for (const [address, join] of wanted) {
-      const attempt = attempts.get(address) ?? firstAttempt(join, nowMs);
-      attempt.join = join;
-      attempts.set(address, attempt);
+    for (const address of wanted.keys()) {
+      if (attempts.has(address)) continue;
+      const backoff = new Backoff(POLL_INTERVAL_MS, PAUSE_MAX_MS);
+      attempts.set(address, { isRunning: false, tries: 0, backoff, dueMs: nowMs + 1, outcome: 'later' });
     }
     // The most overdue attempt comes first, so that unresponsive peers cannot starve the others.
-    const due = [...attempts.values()].filter(({ isRunning, dueMs }) => !isRunning && dueMs <= nowMs);
-    for (const attempt of due.sort((a, b) => a.dueMs - b.dueMs).slice(0, TRIED_AT_ONCE - running)) void run(attempt);
+    const due = [...attempts].filter(([, { isRunning, dueMs }]) => !isRunning && dueMs <= nowMs);
+    for (const [address, attempt] of due.sort(([, a], [, b]) => a.dueMs - b.dueMs).slice(0, TRIED_AT_ONCE - running)) {
+      void run(wanted.get(address) as OpenJoin, attempt);
+    }
   };
-  // A survivor that cannot be joined is reported as a split instead, because no join of the app has failed.
-  const failedJoins = () => [...attempts].filter(([address]) => openAddresses.has(address));
   return {
-    withoutKeys: () => failedJoins().flatMap(([address, { outcome }]) => (outcome === 'encrypted' ? address : [])),
+    withoutKeys: () => [...attempts].flatMap(([address, { outcome }]) => (outcome === 'encrypted' ? address : [])),
     vetoed: () =>
-      failedJoins().flatMap(([address, { outcome }]) =>
+      [...attempts].flatMap(([address, { outcome }]) =>
         typeof outcome === 'string' ? [] : { address, veto: outcome },
       ),
     start() {
@@ -180,13 +169,8 @@ export function createJoinRetries(options: JoinRetriesOptions): JoinRetries {
   };
 }
 
-function firstAttempt(join: OpenJoin, nowMs: number): Attempt {
-  const backoff = new Backoff(POLL_INTERVAL_MS, PAUSE_MAX_MS);
-  return { join, isRunning: false, tries: 0, backoff, dueMs: nowMs + 1, outcome: 'later' };
-}
-
 /** Runs one attempt. `wereRowsSent` is true if the previous attempt told the app and the peer about each other. */
-async function introduce(options: JoinRetriesOptions, join: OpenJoin, wereRowsSent: boolean): Promise<Outcome> {
+export async function introduce(options: IntroductionOptions, join: OpenJoin, wereRowsSent: boolean): Promise<Outcome> {
   const isOurs = await options.probeOwnership(join.address);
   const cutOff = options.cutOffAt?.(join.address);
   if (!isOurs && cutOff === undefined) return 'unproven';
@@ -204,13 +188,14 @@ async function introduce(options: JoinRetriesOptions, join: OpenJoin, wereRowsSe
   }
   const veto = vetoAgainst(options, join, ofApp, ofPeer);
   if (veto !== undefined) return veto;
+  if (options.mayJoin?.(ofApp, ofPeer) === false) return 'later';
   await options.toPeer(join, [app, ...accusations(ofApp.rows, peer)]);
   await options.toApp(join, [peer, ...accusations(ofPeer.rows, app)]);
   return 'rows_sent';
 }
 
 function vetoAgainst(
-  options: JoinRetriesOptions,
+  options: IntroductionOptions,
   join: OpenJoin,
   ofApp: MemberTableAnswer,
   ofPeer: MemberTableAnswer,

@@ -138,7 +138,7 @@ function policy(
   // Once a policy selects a pod, all traffic that no policy allows is denied. This rule keeps the other ports open.
   // Policies are additive, so it also opens the ports that a default-deny policy had closed.
   const ranges = otherPortRanges(ports).flatMap(([first, last]) => both(first, last));
-  // A network plugin without endPort allows only the first port of a range, so the known ports are also listed singly.
+  // A network plugin without endPort allows only the first port of a range, so also list each known port.
   const singles = knownPorts(namespace, matchLabels, options).filter(({ port }) => !ports.includes(port));
   const otherPortsRule = { ports: [...ranges, ...singles] };
   return {

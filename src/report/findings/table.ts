@@ -963,7 +963,7 @@ const ROWS = {
     level: 'problem',
     alert: alert('GatewayUnconfined', 'warning', '15m'),
     summary: 'A gateway lacks its seccomp filter, so compromising it compromises its node.',
-    remedy: 'Allow the `seccomp` system call.',
+    remedy: '`ringfence status` shows the cause.',
     isLoggedAtOnce: true,
     say: (why: string) =>
       `The gateway is unconfined, because ${why}. Its fences work, but an attacker who compromises it can take over its node.`,
@@ -1205,7 +1205,7 @@ const ROWS = {
     alert: alert('AdmissionStale', 'warning'),
     summary:
       'DNS or the API server is failing, or an `admit.dns` name has no addresses, so new members may be rejected.',
-    remedy: 'Correct the name, or restore access.',
+    remedy: 'Correct `admit.dns`, or restore access.',
     isLoggedAtOnce: true,
     say: withFullStop,
   },

@@ -183,6 +183,17 @@ t.test('a member that has met another ring during a partition stays reported as 
   matches(t, fence.adoption.missing(), [{ address: PEER, isApart: true }]);
 });
 
+t.test('a survivor that has met a member at an allowed but unlisted address is not reconnected', async (t) => {
+  const admit = { dns: ['ring.test'], cidrs: ['10.0.0.0/8'] };
+  const { pod, peer } = await partitionedRing(t, 'dead', { admit });
+  peer.meet(pod.network.addMember('red-1', '10.9.0.1', ['']));
+  await pod.pass(40_000);
+  t.strictSame(peer.names(), ['b-2', 'red-1']);
+  peer.rows.pop();
+  await pod.pass(60_000);
+  t.strictSame(peer.names(), ['app', 'b-2']);
+});
+
 t.test('a fence retries the failed joins of the fence that it replaces', async (t) => {
   const pod = new MockPod(t);
   pod.addPeer('b-2', PEER);

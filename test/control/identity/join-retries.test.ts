@@ -28,7 +28,6 @@ function retry(change: Partial<JoinRetriesOptions> = {}, tables = { app: [APP_RO
   const retries = createJoinRetries({
     clock,
     joins,
-    survivors: () => [],
     port: 7946,
     portAt: () => 7946,
     listed: () => state.listed,

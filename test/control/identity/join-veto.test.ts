@@ -76,7 +76,6 @@ function joins({
   const toApp = (rows: readonly PushPullNode[]) => answer([row('prod-0', 'alive', APP), ...here], rows);
   const common = {
     clock,
-    survivors: () => [],
     port: 7946,
     portAt: () => 7946,
     isLocal: (address: string) => address === APP,

@@ -138,7 +138,7 @@ t.test('a ring that a partition has split is whole again without a command', asy
   const { faults, lines } = await playScene(readScene('cluster 3 all, partition 1 nodes 60'), '1');
   const log = lines.map(({ text }) => text).join('\n');
   t.strictSame(faults, []);
-  matches(t, log, /retried a join with agents-/);
+  matches(t, log, /reconnected the app with agents-/);
   const lastJudgement = lines.findLast(({ text }) => /^agents: .* deaths/.test(text));
   matches(t, lastJudgement?.text, /enforce, Isolated,/);
 });

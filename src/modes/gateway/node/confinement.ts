@@ -21,13 +21,16 @@ export function confineProcess(calls: Syscalls): string | undefined {
   const filter = compileSeccompFilter(process.arch as Processor);
   const install = (threads: 'all' | 'calling') => {
     const errno = withProgramHeader(calls, filter, (header) => calls.installSeccompFilter(header, threads));
-    return errno && `the kernel refused the seccomp filter (${errno})`;
+    return (
+      errno &&
+      `the kernel refused the seccomp filter (${errno}): allow the seccomp system call in the pod's seccomp profile`
+    );
   };
   if (!hasIoUring()) return install('all');
 
   // If the container runtime allows io_uring, libuv has opened one before any of our code ran, and aborts if it can no
   // longer use it. Starting again under the filter makes libuv do without. The PID stays, and the other threads end.
-  if (execve === undefined) return 'Node.js uses io_uring, and is older than 22.15';
+  if (execve === undefined) return 'this version of Node.js cannot do without io_uring: use 22.15 or later';
   if (process.env[RESTARTED_VARIABLE] !== undefined) return 'the process has inherited an io_uring';
   const problem = install('calling');
   if (problem !== undefined) return problem;

@@ -36,6 +36,7 @@ const CLONE_NEWNET = 0x4000_0000;
 const NEW_NAMESPACES = 0x7e02_0000;
 const O_ACCMODE = 0o3;
 const O_RDONLY = 0;
+const O_TRUNC = 0o1000;
 const O_CREAT_EXCL = 0o300;
 const MADV_HWPOISON = 100;
 const MADV_SOFT_OFFLINE = 101;
@@ -47,7 +48,7 @@ const HARMLESS_IOCTLS = [0x5401, 0x802c_542a, 0x5413, 0x541b, 0x5421, 0x5451];
 const SOCKET_IOCTLS = { index: 1, mask: 0xffff_ff00, value: 0x8900 };
 
 const readsOrCreates = (index: number): readonly ArgumentMatch[] => [
-  { index, mask: O_ACCMODE, value: O_RDONLY },
+  { index, mask: O_ACCMODE | O_TRUNC, value: O_RDONLY },
   { index, mask: O_CREAT_EXCL, value: O_CREAT_EXCL },
 ];
 
@@ -130,6 +131,7 @@ export const SECCOMP_RULES: readonly SeccompRule[] = [
   { call: 'open', x64: 2, allowIf: readsOrCreates(1) },
   { call: 'openat', x64: 257, arm64: 56, allowIf: readsOrCreates(2) },
   { call: 'creat', x64: 85 },
+  { call: 'truncate', x64: 76, arm64: 45 },
   { call: 'openat2', x64: 437, arm64: 437, errno: ENOSYS },
   // SIGUSR1 makes Node.js open its debugger's port.
   { call: 'kill', x64: 62, arm64: 129, denyIf: [{ index: 1, value: SIGUSR1 }] },
