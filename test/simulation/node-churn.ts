@@ -97,7 +97,11 @@ async function deleteObjects(gateway: GatewayPod, pods: readonly AppPod[]): Prom
   const { world } = gateway.node;
   const keys = [gateway.key, ...pods.flatMap(({ key, exists }) => (exists ? key : []))];
   await world.sleep(NOT_READY_AFTER_MS);
-  for (const key of keys) world.api.patch(key, { status: { conditions: [{ type: 'Ready', status: 'False' }] } });
+  const conditions = [
+    { type: 'Ready', status: 'False' },
+    { type: 'ContainersReady', status: 'True' },
+  ];
+  for (const key of keys) world.api.patch(key, { status: { conditions } });
   await world.sleep(DELETED_AFTER_MS);
   for (const key of keys) world.api.delete(key);
 }

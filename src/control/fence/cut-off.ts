@@ -171,6 +171,7 @@ function snapshotOf(
         isListed,
         isAdmitted: isAdmitted(address),
         isSelectedPod: pod !== undefined && pod.whySkipped === undefined,
+        isNodeSilent: pod?.isNodeSilent === true,
         guarded: guarded.get(address),
         hasAliveMember: isUnreadable()
           ? !lacksLabel && hasPassed(CUT_OFF_MS.firstExamination)

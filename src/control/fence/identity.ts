@@ -169,11 +169,7 @@ export function composeIdentity(parts: Parts, adoption: AdoptionParts): FenceIde
     clock,
     round,
     isLabelled: () => labelMode() === 'own',
-    wasIdle: evidence.wasIdle,
-    hasUnreadyPod(address) {
-      const pod = parts.env.podAt?.(address);
-      return pod !== undefined && pod.isReady !== true;
-    },
+    isNodeSilent: (address) => parts.env.podAt?.(address)?.isNodeSilent === true,
     evidence() {
       const situation = evidence.situation();
       return knowsMembers(situation) ? situation.evidence : [];

@@ -67,6 +67,8 @@ export interface AddressFacts {
   readonly isAdmitted: boolean;
   /** Whether the address belongs to a pod that the gateways select for this ring. */
   readonly isSelectedPod: boolean;
+  /** Whether the node of the pod at the address has stopped reporting. The address may then have a new owner. */
+  readonly isNodeSilent?: boolean;
   /** Whether our app's member table lists an alive member at the address. */
   readonly hasAliveMember: boolean;
   readonly isAppIsolated: boolean;
@@ -141,9 +143,11 @@ export function diagnose(suspicion: AddressFacts, answers: ExaminationResult, no
 }
 
 function ownershipConfidence(
-  { isListed, guarded, podName, areNamedAsPods, isAppIsolated, hasAliveMember, hasLostJoin, refusal }: AddressFacts,
+  facts: AddressFacts,
   { fence, unfencedTable, takesLabel, reply }: ExaminationResult,
 ): Diagnosis['ours'] | undefined {
+  const { guarded, podName, areNamedAsPods, isAppIsolated, hasAliveMember, hasLostJoin, refusal } = facts;
+  const isListed = facts.isListed && facts.isNodeSilent !== true;
   if (fence === 'ours') return 'proven';
   // Our app may know no other member, and dial an address that neither DNS nor the API server lists for the ring. If a
   // member of our ring responds, the address belongs to a load balancer or something similar.

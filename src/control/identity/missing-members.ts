@@ -50,10 +50,8 @@ export interface MissingMembersOptions {
    */
   evidence(): readonly Evidence[];
   mayPing(address: string): boolean;
-  /** Whether the API server lists a pod at the address, and that pod is not ready. */
-  hasUnreadyPod?(address: string): boolean;
-  /** Whether the address recently belonged to a pod that did not use its gossip port. */
-  wasIdle?(address: string): boolean;
+  /** Whether the API server lists a pod at the address, and that pod's node has stopped reporting. */
+  isNodeSilent?(address: string): boolean;
   /** Whether the pings carry the ring's label. */
   isLabelled(): boolean;
   /**
@@ -87,7 +85,7 @@ interface Watched {
 }
 
 export function watchMissingMembers(options: MissingMembersOptions): MissingMembers {
-  const { clock, evidence, mayPing, hasUnreadyPod, wasIdle, isLabelled, round } = options;
+  const { clock, evidence, mayPing, isNodeSilent, isLabelled, round } = options;
   let watched = new Map<string, Watched>();
   let isPolling = false;
 
@@ -95,9 +93,9 @@ export function watchMissingMembers(options: MissingMembersOptions): MissingMemb
     const nowMs = clock.now();
     // DNS may list a member's address for up to DNS_AGE_MS after the member has gone, and another pod may get the
     // address meanwhile. So for that long, put the old member's name in the ping. Any other member at the address then
-    // ignores the ping. The pods of a failed node stay listed for minutes, but they are not ready.
+    // ignores the ping. The pods of a failed node stay listed for minutes, so the same applies to them.
     const { address } = row;
-    const mayLinger = (row.name !== undefined || wasIdle?.(address) === true) && hasUnreadyPod?.(address) === true;
+    const mayLinger = isNodeSilent?.(address) === true;
     const mayBeRecycled = (nowMs - entry.missingSinceMs < DNS_AGE_MS || mayLinger) && guardedMember(row) === undefined;
     // The last member at the address is gone, and its successor may use another port.
     const port = row.listedPort ?? row.port;

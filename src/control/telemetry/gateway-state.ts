@@ -55,6 +55,7 @@ export interface GatewayState {
         readonly rings: readonly string[];
         readonly whySkipped?: string;
         readonly isReady?: true;
+        readonly isNodeSilent?: true;
         readonly isTerminating?: true;
       }
     | undefined;

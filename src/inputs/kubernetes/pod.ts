@@ -35,6 +35,8 @@ export interface Pod extends FenceWaitFields {
   readonly running: boolean;
   /** Set while the pod is ready, which means that Services route to it. */
   readonly ready?: true;
+  /** Set if the pod's node has stopped reporting. The pod stays listed for minutes, but its address may be reused. */
+  readonly isNodeSilent?: true;
   /** Whether all its containers have terminated and will not restart. */
   readonly finished: boolean;
   /** Whether its deletion has begun. */
@@ -101,7 +103,8 @@ export function readPod(object: unknown): Pod | undefined {
     hostNetwork: hostNetwork === true,
     ...(hostEndpoints.length > 0 && { hostEndpoints }),
     running: phase === 'Running',
-    ...(listOf(conditions).some(isReadyCondition) && { ready: true }),
+    ...(isTrue(conditions, 'Ready') && { ready: true }),
+    ...(isMarkedUnready(spec, conditions) && { isNodeSilent: true }),
     finished: phase === 'Succeeded' || phase === 'Failed',
     leaving: typeof deletionTimestamp === 'string',
     containers: running.map(readContainer),
@@ -143,9 +146,17 @@ export function readAnnotations(annotations: unknown): Readonly<Record<string, s
   return Object.fromEntries(ours.map(([key, value]) => [key.slice(ANNOTATION_PREFIX.length), value]));
 }
 
-function isReadyCondition(condition: unknown): boolean {
-  const { type, status } = fieldsOf(condition);
-  return type === 'Ready' && status === 'True';
+function isTrue(conditions: unknown, wanted: string): boolean {
+  return listOf(conditions).some((condition) => {
+    const { type, status } = fieldsOf(condition);
+    return type === wanted && status === 'True';
+  });
+}
+
+/** The node controller changes only `Ready`. Without readiness gates, a kubelet keeps the two conditions equal. */
+function isMarkedUnready(spec: unknown, conditions: unknown): boolean {
+  const hasGates = listOf(fieldsOf(spec)['readinessGates']).length > 0;
+  return !hasGates && isTrue(conditions, 'ContainersReady') && !isTrue(conditions, 'Ready');
 }
 
 /** Until a DaemonSet pod is scheduled, its node appears only in its node affinity. */

@@ -19,7 +19,10 @@ import { createPodHistory, type PodHistory } from './pod-history.ts';
 import { qualifiedName, whyMayBeSeveralRings } from './survey.ts';
 
 interface IndexedPod {
-  readonly pod: Pick<Pod, 'namespace' | 'name' | 'addresses' | 'labels' | 'annotations' | 'finished' | 'ready'> &
+  readonly pod: Pick<
+    Pod,
+    'namespace' | 'name' | 'addresses' | 'labels' | 'annotations' | 'finished' | 'ready' | 'isNodeSilent'
+  > &
     Partial<Pick<Pod, 'leaving'>>;
   /** The rings that the pod is a member of. Undefined if a ring's name is unknown. */
   readonly rings: readonly Pick<Membership, 'cluster'>[] | undefined;
@@ -87,6 +90,7 @@ export function createPodIndex(log: Pick<Log, 'warn'>, clock: Clock): PodIndex {
         namespace: only.pod.namespace,
         rings: (only.rings ?? []).map(ringIdOf),
         ...(only.pod.ready && { isReady: true }),
+        ...(only.pod.isNodeSilent && { isNodeSilent: true }),
         ...(only.pod.leaving && { isTerminating: true }),
         // Report why the gateway skipped the pod, unless the cause is a misconfiguration. A misconfigured pod keeps its
         // existing fence.

@@ -72,3 +72,16 @@ t.test("host ports are kept with the node's addresses, once for both protocols",
   t.equal(withPorts({ ...gossip, hostIP: '127.0.0.1' })?.hostEndpoints, undefined, 'every node has that address');
   t.strictSame(Object.keys(readPod({ ...OBJECT, status }) ?? {}), Object.keys(readPod(OBJECT) ?? {}));
 });
+
+t.test("a pod's node counts as silent only if the node controller has marked the pod as not ready", async (t) => {
+  const isSilent = (ready: string, containersReady: string, readinessGates: readonly object[] = []) => {
+    const conditions = [
+      { type: 'Ready', status: ready },
+      { type: 'ContainersReady', status: containersReady },
+    ];
+    const spec = { ...OBJECT.spec, readinessGates };
+    return readPod({ ...OBJECT, spec, status: { ...OBJECT.status, conditions } })?.isNodeSilent === true;
+  };
+  t.strictSame([isSilent('False', 'True'), isSilent('True', 'True'), isSilent('False', 'False')], [true, false, false]);
+  t.equal(isSilent('False', 'True', [{ conditionType: 'example.com/registered' }]), false);
+});

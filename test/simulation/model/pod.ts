@@ -204,7 +204,10 @@ export class AppPod {
 
   /** `state` is that of the init container. */
   #report(phase: 'Pending' | 'Running', state: object): void {
-    const conditions = [{ type: 'Ready', status: phase === 'Running' ? 'True' : 'False' }];
+    const conditions = ['Ready', 'ContainersReady'].map((type) => ({
+      type,
+      status: phase === 'Running' ? 'True' : 'False',
+    }));
     const initContainerStatuses = this.#waitsForFence ? [{ name: AWAIT_CONTAINER, state }] : undefined;
     const status = { phase, podIP: this.sandbox?.address, conditions, initContainerStatuses };
     if (this.exists) this.node.world.api.patch(this.key, { status });

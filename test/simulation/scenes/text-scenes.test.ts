@@ -109,6 +109,9 @@ const SCENES: Readonly<Record<string, string>> = {
   "nor is one at the address of a failed node's idle pod": `
     cluster 6 all, stage traces accept spec;
     lose-node 6 quiet`,
+  'nor is it reported as cut off, if it sends no cluster label to a ring that has one': `
+    cluster 4 all, label logs red;
+    lose-node 4 plain`,
   'a slow moment raises no finding': `
     stall logs 1 app, stall agents 0 network`,
 };
