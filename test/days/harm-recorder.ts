@@ -76,6 +76,8 @@ export class HarmRecorder {
 
   /** Call it once for each death of a running member, however many members hear of it. */
   recordDeath(member: Run, observer: Run, atMs = this.#apps.nowMs): void {
+    // The foreign pods that reuse addresses can form a ring of their own, which is not judged.
+    if (!this.#apps.isFenced(member.ring.replace(/^twin-/, ''))) return;
     this.#harms.push({ ...this.#harmOf('declared_dead', member, observer), fromMs: atMs, untilMs: atMs });
   }
 
