@@ -16,7 +16,7 @@ export class Disk {
 
   async open(path: string, flags: string | number): Promise<object> {
     await delay();
-    if (flags === 'w' && dirname(path) === STATE_DIRECTORY) this.#files.set(path, Buffer.alloc(0));
+    if (flags === 'wx' && dirname(path) === STATE_DIRECTORY) this.#files.set(path, Buffer.alloc(0));
     const content = path === STATE_DIRECTORY ? Buffer.alloc(0) : this.#contentOf(path);
     let position = 0;
     return {
