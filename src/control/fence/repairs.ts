@@ -135,12 +135,13 @@ export function composeRepairs(parts: Parts, adoption: FenceAdoption, watch: () 
     clock,
     survivors() {
       // At `observe`, the fence must not affect the ring.
-      const addresses = machine.stage() === 'observe' ? [] : identity.missing.survivors();
+      if (machine.stage() === 'observe') return [];
+      const addresses = [...identity.missing.survivors(), ...gossip.missedRefutations.peers(context.now())];
       const transport = addresses.length > 0 ? parts.app.transport() : undefined;
       return transport === undefined ? [] : addresses.map((address) => ({ address, transport, atMs: clock.now() }));
     },
     onJoined(name, address) {
-      const text = `reconnected the app with ${escapeText(name)} ${address}, which was declared dead but is running`;
+      const text = `reconnected the app with ${escapeText(name)} ${address}: both are running, but one listed the other as suspect or dead`;
       parts.log('info', text, { peer: address });
     },
   };

@@ -1,7 +1,7 @@
 /**
- * Reconnects the app with a survivor: a running member that the app has declared dead (missing-members.ts). Fences
- * withhold gossip from a member that does not respond, so they can prevent memberlist's own recovery from a short
- * network partition.
+ * Reconnects the app with a survivor: a running member that the app has declared dead (missing-members.ts), or that is
+ * about to declare the app dead (core/gossip/missed-refutations.ts). Fences withhold gossip from a member that does not
+ * respond, so they can prevent memberlist's own recovery from a suspicion or a short network partition.
  *
  * Every fence of the ring does this, and each attempt makes two members serialise their whole state. So a fence tries
  * one survivor at a time, chosen at random. Gossip reconnects the others.

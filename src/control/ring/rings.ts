@@ -56,8 +56,7 @@ export class Rings<Fence extends FenceState = FenceState> {
     const { cluster } = config;
     const ring = this.#rings.get(cluster) ?? this.#create(cluster);
     this.#rings.delete(cluster);
-    const idle = [...this.#rings.values()].filter(({ fences }) => fences.length === 0);
-    for (const { name } of idle.slice(0, -EMPTY_RINGS_MAX)) this.#rings.delete(name);
+    for (const { name } of this.listEmpty().slice(0, -EMPTY_RINGS_MAX)) this.#rings.delete(name);
     this.#rings.set(cluster, ring);
     return ring;
   }
@@ -82,6 +81,11 @@ export class Rings<Fence extends FenceState = FenceState> {
   /** The rings that have a fence, sorted by name. */
   list(): readonly Ring[] {
     return [...this.#rings.values()].filter(({ fences }) => fences.length > 0).sort((a, b) => (a.id < b.id ? -1 : 1));
+  }
+
+  /** The rings that have no fence left, from least to most recently used. */
+  listEmpty(): readonly Ring[] {
+    return [...this.#rings.values()].filter(({ fences }) => fences.length === 0);
   }
 
   /** The report of each ring in `list`. */

@@ -59,6 +59,7 @@ import {
 } from './merge/quarantine.ts';
 import { type NamedAddress, UnconfirmedPods } from './merge/unconfirmed-pods.ts';
 import { type MergeWarning, mergeWarnings } from './merge/warnings.ts';
+import { MissedRefutations } from './missed-refutations.ts';
 import { type Contact, contactOf, OpenJoins } from './open-joins.ts';
 import { type IsUnfenced, OtherPorts } from './other-ports.ts';
 import type { GossipedPartitionRing } from './partition-rings.ts';
@@ -220,6 +221,7 @@ export class GossipView {
   readonly wrongAddresses: WrongAddresses;
   readonly suspicions: Suspicions;
   readonly appSuspicions: AppSuspicions;
+  readonly missedRefutations = new MissedRefutations();
   /**
    * The last time that a peer sent us gossip of our own ring, or 0 if never. Gossip counts even if the fence could not
    * read it. Pings from fences do not count.
@@ -369,6 +371,8 @@ export class GossipView {
     }
     if (message.type === 'suspect' && byApp && message.From === this.app())
       this.appSuspicions.record(message.Node, message.Incarnation, source.atMs);
+    if (message.type === 'suspect' && !byApp && this.#members.isApp(message.Node))
+      this.missedRefutations.record(source.peer.address, message.Node, message.Incarnation, source.atMs);
     if (message.type === 'alive') this.#members.alive(said, message);
     else if (message.type === 'suspect') this.#members.suspect(said, message);
     else if (message.type === 'dead') this.#members.dead(said, message);

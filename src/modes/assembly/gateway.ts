@@ -144,6 +144,7 @@ export class GatewayAssembly {
         settings: () => this.#settings,
         lastReload: reload.last,
         rings: () => rings.list(),
+        emptyRings: () => rings.listEmpty(),
         gateway: () => view,
         notReady: (fence) => readiness.notReady(fence),
         notForwarding: (fence) => readiness.notForwarding(fence),

@@ -69,6 +69,8 @@ export interface FollowerOptions extends Omit<FenceSurroundings, 'gateway'> {
   readonly node: string;
   readonly queryGateway: QueryGateway;
   rings(): readonly Ring[];
+  /** The rings that no longer have a fence on this node. */
+  emptyRings(): readonly Ring[];
   gateway(): GatewayState;
   localPods(): readonly LocalPod[];
   isPlacedHere(pod: NonNullable<ReportRequest['pod']>): Promise<boolean>;
@@ -247,7 +249,8 @@ export class Follower {
   }
 
   #signedResponse(report: NodeReport, request: ReportRequest, token: string): AdminResponse {
-    const text = JSON.stringify({ ...report, ...reportSteps(this.#options.rings()) } satisfies NodeReport);
+    const { rings, emptyRings } = this.#options;
+    const text = JSON.stringify({ ...report, ...reportSteps([...rings(), ...emptyRings()]) } satisfies NodeReport);
     const headers = { [SIGNATURE_HEADER]: signReport(token, request.nonce, text) };
     return { status: 200, contentType: JSON_TYPE, body: text, headers };
   }

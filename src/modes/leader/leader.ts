@@ -29,6 +29,7 @@ import { qualifiedName } from '../gateway/survey.ts';
 import { collectReports, type DigestedRoster, type NodeResult, type QueryGateway } from './collect-reports.ts';
 import { eventsOf } from './events.ts';
 import { reportedStep } from './fleet-steps.ts';
+import { FormerNodes } from './former-nodes.ts';
 import {
   acceptSpec,
   appNameOf,
@@ -146,6 +147,7 @@ export class Leader {
   readonly #options: LeaderOptions;
   readonly #stopped = new AbortController();
   #nodeResults: ReadonlyMap<string, NodeResult> = new Map();
+  readonly #formerNodes = new FormerNodes();
   #rosters: ReadonlyMap<string, DigestedRoster> = new Map();
   /** Keyed by `namespace/name`. */
   #states = new Map<string, ReconcileState>();
@@ -210,6 +212,8 @@ export class Leader {
     const nodes = new Map(
       [...groupBy(placed, ({ node }) => node)].map(([node, all]) => [node, all.map(({ ring }) => ring)]),
     );
+    this.#formerNodes.update(placed, clock.now());
+    for (const node of this.#formerNodes.all()) if (!nodes.has(node)) nodes.set(node, []);
     const rosters = this.#rosters;
     const before = this.#nodeResults;
     this.#nodeResults = await collectReports({
@@ -347,6 +351,7 @@ export class Leader {
       unfencedStarts: predictUnfencedStarts(members, this.#options.webhook()),
       podDigests: podDigestsOf(listed.pods),
       nodes,
+      stepsOfFormerNodes: this.#formerNodes.of(listed.ring).map(factsOf),
       podStages: configuredStagesOf(listed),
       gatewayProblems: gatewayProblems.toSorted((a, b) => isHere(b) - isHere(a)).slice(0, GATEWAY_PROBLEMS_MAX),
       hasOptedOut: listed.pods.every(hasOptedOut),

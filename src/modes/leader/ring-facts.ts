@@ -57,6 +57,8 @@ export interface RingFacts {
   readonly pods: number;
   readonly podDigests?: string[];
   readonly nodes: readonly NodeFacts[];
+  /** The last `--fleet` commands of the nodes that the ring's pods have recently left. */
+  readonly stepsOfFormerNodes?: readonly FleetStepFields[];
   readonly podStages: TargetStageFacts['podStages'];
   /** The pods whose apps have not started because of the init container. */
   readonly waitingPods?: readonly WaitingPod[];

@@ -203,7 +203,7 @@ function startFieldsOf({ waitingPods = [], unfencedStarts }: RingFacts): Partial
   };
 }
 
-function manualStepOf({ nodes, before }: RingFacts): FleetStep | undefined {
+function manualStepOf({ nodes, before, stepsOfFormerNodes = [] }: RingFacts): FleetStep | undefined {
   const started = nodes.flatMap(({ report }) => report?.fences ?? []).filter(({ starting }) => !starting);
   // A user may have lowered the ring's stage with a `--fleet` command. That command stops applying once all fences are
   // above the stage that it set. The leader cannot check this while a node is still starting its fences, because the
@@ -216,7 +216,7 @@ function manualStepOf({ nodes, before }: RingFacts): FleetStep | undefined {
     report?.fences.some(({ starting }) => !starting) && isBehind(report.recordedOrder, last);
   const isComplete = nodes.every((node) => node.isFresh && !isOpening(node) && !hasYetToApply(node));
   const lowest = isComplete ? reachedStageOf(started) : undefined;
-  return ringFleetStep({ before, reported: nodes, lowest });
+  return ringFleetStep({ before, reported: [...nodes, ...stepsOfFormerNodes], lowest });
 }
 
 /**

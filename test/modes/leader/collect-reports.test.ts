@@ -42,7 +42,7 @@ t.test('a gateway answers only a signed question, and the leader takes only a si
   const follower = new Follower({
     isPlacedHere: async () => false,
     notReady: () => [],
-    ...{ clock, node: 'n1', rings: () => [], gateway: () => gateway, localPods: () => [] },
+    ...{ clock, node: 'n1', rings: () => [], emptyRings: () => [], gateway: () => gateway, localPods: () => [] },
     ...{
       queryGateway: async () => 'nobody answers',
       statusOf: () => undefined,

@@ -35,6 +35,7 @@ async function follow(t: Test, config: Partial<FenceConfig> = {}, env: Partial<F
     node: 'n1',
     notReady: () => [],
     rings: () => pod.rings.list(),
+    emptyRings: () => [],
     gateway: () => gatewayState({}),
     localPods: () => cluster.pods,
     isPlacedHere: async ({ address }) => address === PEER,

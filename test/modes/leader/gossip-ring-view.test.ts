@@ -47,6 +47,7 @@ async function coordinate(t: Test, holder = 'other', pod = new MockPod(t)) {
     },
     gateway: () => gatewayState({}),
     rings: () => pod.rings.list(),
+    emptyRings: () => [],
     localPods: () => [],
     members: () => [{ ...member, plan, rings: plan.rings }],
     lastReload: () => ({ successful: true, successMs: 0, problem: undefined }),

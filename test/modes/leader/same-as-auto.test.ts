@@ -46,7 +46,14 @@ async function reportOf(fence: FenceState): Promise<ReportedRing> {
   const follower = new Follower({
     isPlacedHere: async () => false,
     notReady: () => [],
-    ...{ clock: createFakeClock(), node: 'n1', rings: () => rings.list(), gateway: gatewayState, localPods: () => [] },
+    ...{
+      clock: createFakeClock(),
+      node: 'n1',
+      rings: () => rings.list(),
+      emptyRings: () => [],
+      gateway: gatewayState,
+      localPods: () => [],
+    },
     ...{
       queryGateway: async () => 'nobody answers',
       statusOf: () => undefined,

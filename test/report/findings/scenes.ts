@@ -131,7 +131,14 @@ export async function overNodes(
     const { node } = gateway;
     const follower = new Follower({
       isPlacedHere: async () => false,
-      ...{ clock: createFakeClock(), node, notReady, rings: () => rings.list(), gateway: () => gateway },
+      ...{
+        clock: createFakeClock(),
+        node,
+        notReady,
+        rings: () => rings.list(),
+        emptyRings: () => [],
+        gateway: () => gateway,
+      },
       ...{
         queryGateway: async () => 'nobody answers',
         statusOf: () => undefined,
