@@ -9,10 +9,12 @@ import { type LearnedLabel, learnedAt } from '../../core/policy/learned-label.ts
 import { sameBytes } from '../../core/protocol/label.ts';
 import type { FenceConfig } from '../../inputs/config/resolve.ts';
 import { isExtraFence } from './extra-ports.ts';
+import type { JoinsByRing } from './inherited-joins.ts';
 
 export interface PodStartFacts extends Omit<PodStart, 'isExtraPort' | 'isRingNew' | 'annotatedStage'> {
   /** The pod's previous fences. */
   readonly previousFences: readonly Fence[];
+  readonly openJoins?: JoinsByRing | undefined;
   readonly isStageAnnotated: boolean;
   isRingNew(ring: string): boolean;
 }
@@ -33,14 +35,14 @@ export interface FenceStarts {
  * If a new fence replaces an old one, it inherits what the old fence learned about the app's cluster label.
  */
 export function fenceStarts(planned: readonly FenceConfig[], facts: PodStartFacts): FenceStarts {
-  const { previousFences, isStageAnnotated, isRingNew, ...pod } = facts;
+  const { previousFences, openJoins, isStageAnnotated, isRingNew, ...pod } = facts;
   const starts = new Map<string, FenceStart>();
   const configs = planned.map((plan) => {
     const replaced = previousFences.find(({ config }) => config.cluster === plan.cluster);
     const annotatedStage = isStageAnnotated && plan.stage !== plan.floor ? plan.stage : undefined;
     starts.set(plan.cluster, {
       predecessor: replaced && predecessorOf(replaced.adoption.machine, replaced.config),
-      openJoins: replaced?.inspection.gossip?.openJoins.all(replaced.context.now()),
+      openJoins: openJoins?.get(plan.cluster),
       pod: { ...pod, isExtraPort: isExtraFence(plan), isRingNew: isRingNew(plan.cluster), annotatedStage },
     });
     const learned = pod.ranWithoutRules ? undefined : replaced && inheritedLabel(replaced, plan);

@@ -17,6 +17,7 @@ import { objectNameOf } from '../../inputs/kubernetes/gossip-ring.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { appOfMember } from './app-namings.ts';
 import { isFencedFromStart } from './configured-stage.ts';
+import { InheritedJoins } from './inherited-joins.ts';
 import { MovedPods } from './moved-pods.ts';
 import { type PreviousPods, removeLeftovers } from './node/leftovers.ts';
 import { OpenPorts } from './open-ports.ts';
@@ -130,6 +131,7 @@ export function createGateway(options: GatewayOptions): Gateway {
     opening: 0,
     isStopped: false,
     isRetired: false,
+    inheritedJoins: new InheritedJoins(options.namespaces),
     listedPod: (uid) => reconcilers.get(uid)?.desired?.pod,
     isInUse: (file) => leftovers?.has(file) || all().some((reconciler) => reconciler.usesNetns(file)),
     isRingNew: (ring) => isFencedFromStartByRing.get(ring) === true,

@@ -23,6 +23,7 @@ import type { AppNamings } from './app-namings.ts';
 import { AppPorts, type PortChecks } from './app-ports.ts';
 import { fenceStarts } from './fence-starts.ts';
 import type { Guard } from './guard.ts';
+import type { InheritedJoins } from './inherited-joins.ts';
 import { appIdOf } from './known-apps.ts';
 import { applyLiveSettings, differsOnlyInStage } from './live-settings.ts';
 import type { NetworkNamespaces } from './node/network-namespaces.ts';
@@ -75,6 +76,7 @@ export interface SharedNodeState {
   opening: number;
   isStopped: boolean;
   isRetired: boolean;
+  readonly inheritedJoins: InheritedJoins;
   listedPod(uid: string): Pod | undefined;
   /**
    * Whether the network namespace at `file` is in use. It is in use while it holds a pod's fences, including while they
@@ -329,6 +331,7 @@ export class PodReconciler {
     this.#guard = undefined;
     this.#refused = undefined;
     this.#previousFences = guard.fences;
+    this.#node.inheritedJoins.store(guard.file, guard.fences);
     for (const fence of guard.fences) this.#options.rings.remove(fence);
     await (keepsRules ? guard.stop() : guard.removeRulesAndStop()).finally(() => {
       this.#netnsInUse = undefined;
@@ -439,6 +442,7 @@ export class PodReconciler {
         wasPortTaken: this.#wasPortIntercepted,
         wasNotAdvanced: app !== undefined && app.naming !== 'release' && !app.isAdvanced,
         previousFences: this.#previousFences,
+        openJoins: this.#node.inheritedJoins.of(file),
         isStageAnnotated: plan.isStageAnnotated === true,
         isRingNew: this.#node.isRingNew,
       });

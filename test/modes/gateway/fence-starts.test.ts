@@ -1,6 +1,7 @@
 import t from 'tap';
 import type { Fence } from '../../../src/control/fence/fence.ts';
 import { fenceStarts, type PodStartFacts } from '../../../src/modes/gateway/fence-starts.ts';
+import { InheritedJoins } from '../../../src/modes/gateway/inherited-joins.ts';
 import { configOf } from '../../control/fence/config-kit.ts';
 import { createFence } from '../../control/fence/fence-kit.ts';
 
@@ -22,9 +23,13 @@ t.test('a fence retries the joins that failed at the fence that it replaces', as
   const former = await createFence(t, configOf({ stage: 'accept' }));
   const join = { address: '10.0.0.7', transport: 'native', atMs: former.context.now() } as const;
   former.inspection.gossip?.openJoins.renew(join.address, join.atMs, join.transport);
-  const { starts } = fenceStarts([former.config], podOf(former));
+  const inherited = new InheritedJoins({ has: () => false });
+  inherited.store('netns-1', [former]);
+  const { starts } = fenceStarts([former.config], { ...podOf(former), openJoins: inherited.of('netns-1') });
   const next = await createFence(t, former.config, { starts });
   t.strictSame(next.inspection.gossip?.openJoins.all(next.context.now()), [join]);
+  inherited.store('netns-2', []);
+  t.equal(inherited.of('netns-1'), undefined, 'the joins are dropped once their namespace is gone');
 });
 
 t.test("a fence at accept sends its app's label once the ring has taken that label", async (t) => {

@@ -17,6 +17,10 @@ const SCENES: Readonly<Record<string, string>> = {
   'the emergency command outlives the pods that took it': `
     command logs observe fleet 1 forced then restart logs;
     expect logs observe`,
+  'the emergency command outlives the pods that took it, even if their replacements run on other nodes': `
+    cluster 3 all, scale logs 1;
+    command logs observe fleet 1 forced then join-node logs 0 5;
+    expect logs observe`,
   'a ring returns to the stage of a step down after a lower spec': `
     command logs accept fleet 1 forced then stage logs observe spec then expect logs observe;
     stage logs auto spec then expect logs accept`,
@@ -144,6 +148,12 @@ t.test('a ring that a partition has split is whole again without a command', asy
   matches(t, log, /reconnected the app with agents-/);
   const lastJudgement = lines.findLast(({ text }) => /^agents: .* deaths/.test(text));
   matches(t, lastJudgement?.text, /enforce, Isolated,/);
+});
+
+t.test('a join that failed while its new pod was unknown to the gateway is retried', async (t) => {
+  const text =
+    'cluster 6 all; wait 60; lose-api, wait 1 then command traces observe gateway 4 forced then restart traces';
+  for (const seed of ['7', '11']) t.strictSame((await playScene(readScene(text), seed)).faults, []);
 });
 
 t.test('a blocked gossip port is reported with its member, until the block ends', async (t) => {
