@@ -62,6 +62,11 @@ export function buildClients(): Promise<string> {
   return buildProgram({ name: 'clients', sources: ['clients'], module: 'dskit', tags: [] });
 }
 
+/** The path of the built installer of Istio's rules (istio/main.go). */
+export function buildIstioInstaller(): Promise<string> {
+  return buildProgram({ name: 'istio-installer', sources: ['istio'], module: 'istio', tags: [] });
+}
+
 /** The path of a complete Alertmanager, of the release in alertmanager/go.mod. Debian's has no cluster label. */
 export function buildAlertmanagerServer(): Promise<string> {
   const prepare = async (dir: string, timeoutMs: number): Promise<string> => {
