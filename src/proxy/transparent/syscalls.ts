@@ -81,6 +81,8 @@ export const EPOLL_EVENT_BYTES = EPOLL_DATA_AT + 8;
 const SYS_SECCOMP = process.arch === 'x64' ? 317 : 277;
 const SECCOMP_SET_MODE_FILTER = 1;
 const SECCOMP_FILTER_FLAG_TSYNC = 1;
+/** Without it, Linux before 5.16 turns on a costly speculation mitigation for a process that has a filter. */
+const SECCOMP_FILTER_FLAG_SPEC_ALLOW = 4;
 
 const CLONE_NEWNET = 0x4000_0000;
 
@@ -374,7 +376,7 @@ function bindCalls(koffi: typeof import('koffi')) {
     },
     /** `program` is a struct sock_fprog. */
     installSeccompFilter(program: Buffer, threads: 'all' | 'calling'): void {
-      const flags = threads === 'all' ? SECCOMP_FILTER_FLAG_TSYNC : 0;
+      const flags = SECCOMP_FILTER_FLAG_SPEC_ALLOW | (threads === 'all' ? SECCOMP_FILTER_FLAG_TSYNC : 0);
       // A positive result is the ID of a thread that cannot take the filter. No thread has it then.
       if (must('seccomp', raw.syscall(SYS_SECCOMP, SECCOMP_SET_MODE_FILTER, flags, program)) > 0)
         throw new SystemError('seccomp', 'ESRCH');
