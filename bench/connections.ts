@@ -2,8 +2,8 @@
 import type { Host, Lab } from '../test/lab/lab.ts';
 import { BULK_BYTES, dskitPackets, type Payloads, pushPullHead, pushPulls } from './payloads.ts';
 import { CORES, native, proxyCpuMs, sleep, start } from './processes.ts';
-import { besideNginx, inRounds } from './rounds.ts';
-import type { Pace, Section } from './section.ts';
+import { besideNginx, inRounds, type Round } from './rounds.ts';
+import { figure, median, type Pace, type Section, withSpread } from './section.ts';
 import { type Arm, addSender, inLab, openArm, type ProxyName, SENDER, SENDERS } from './stand.ts';
 
 const PROXIES = ['fence', 'gateway', 'nginx', 'haproxy', 'c'] as const;
@@ -25,16 +25,18 @@ interface Load {
 
 const BULK_ARGS = ['--filler', `${BULK_BYTES}`, '--answer', `${pushPullHead().length + BULK_BYTES}`];
 
+const DSKIT_PACKETS: Load = {
+  name: 'TCP, dskit packets of 300 B: connections a core-second',
+  proxies: PROXIES,
+  payloads: dskitPackets(),
+  loadArgs: ['--at-once', '64'],
+  sinkArgs: [],
+  weight: 1,
+  warmSamples: 8,
+};
+
 const LOADS: readonly Load[] = [
-  {
-    name: 'TCP, dskit packets of 300 B: connections a core-second',
-    proxies: PROXIES,
-    payloads: dskitPackets(),
-    loadArgs: ['--at-once', '64'],
-    sinkArgs: [],
-    weight: 1,
-    warmSamples: 8,
-  },
+  DSKIT_PACKETS,
   {
     name: 'TCP, push/pulls of 10 MB each way: MB a core-second',
     proxies: PROXIES.filter((proxy) => proxy !== 'gateway'),
@@ -57,11 +59,33 @@ A rate is what reached the app under full load, divided by the time that the pro
 A ratio is the median of the rounds' ratios, with the lowest and the highest.`,
   columns: ['fence', 'gateway', 'nginx', 'haproxy', 'C', 'fence ÷ nginx'],
   async measure(addRow, pace) {
-    for (const load of LOADS) await addRow(load.name, () => inLab((lab) => measureLoad(lab, load, pace)));
+    for (const load of LOADS)
+      await addRow(load.name, async () => besideNginx(await inLab((lab) => measureLoad(lab, load, pace)), PROXIES));
   },
 };
 
-async function measureLoad(lab: Lab, load: Load, { rounds }: Pace): Promise<readonly string[]> {
+/** V8 compiles each process differently, so one pair is not enough. */
+const GATEWAY_PAIRS = 3;
+
+export const SECCOMP_FILTER: Section = {
+  title: 'The seccomp filter',
+  method: ({ rounds }) =>
+    `The first load above, which makes the most system calls, through gateways with and without their filter. The figures are medians of ${rounds} rounds for each of ${GATEWAY_PAIRS} pairs of gateways.`,
+  columns: ['with the filter', 'without', 'CPU time, with ÷ without'],
+  async measure(addRow, pace) {
+    await addRow(DSKIT_PACKETS.name, async () => {
+      const load: Load = { ...DSKIT_PACKETS, proxies: ['gateway', 'unconfined'] };
+      const rounds: Round[] = [];
+      for (let pair = 0; pair < GATEWAY_PAIRS; pair++)
+        rounds.push(...(await inLab((lab) => measureLoad(lab, load, pace))));
+      const rates = load.proxies.map((proxy) => figure(median(rounds.flatMap((round) => round[proxy] ?? []))));
+      const ratios = rounds.map(({ gateway = Number.NaN, unconfined = Number.NaN }) => unconfined / gateway);
+      return [...rates, withSpread(ratios, (value) => value.toFixed(3))];
+    });
+  },
+};
+
+async function measureLoad(lab: Lab, load: Load, { rounds }: Pace): Promise<readonly Round[]> {
   const sender = addSender(lab);
   const labelled = payloadFile(lab, 'labelled', load.payloads.labelled);
   const stripped = payloadFile(lab, 'stripped', load.payloads.stripped);
@@ -83,7 +107,7 @@ async function measureLoad(lab: Lab, load: Load, { rounds }: Pace): Promise<read
   for (const arm of arms) {
     for (let i = 0; i < (arm.strips ? load.warmSamples : 1); i++) await sample(arm);
   }
-  return besideNginx(await inRounds(arms, rounds, sample), PROXIES);
+  return inRounds(arms, rounds, sample);
 }
 
 /** Writes the payloads as tcp-load and tcp-sink read them, and returns the file's path. */

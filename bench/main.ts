@@ -9,7 +9,7 @@ import { cpus, release } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { takePriorityOfHosts } from '../test/lab/lab.ts';
-import { CONNECTIONS } from './connections.ts';
+import { CONNECTIONS, SECCOMP_FILTER } from './connections.ts';
 import { DATAGRAMS } from './datagrams.ts';
 import { DSKIT_GATEWAYS, DSKIT_RELEASES, DSKIT_SIDECARS } from './dskit-rings.ts';
 import { FLOOD_AND_START } from './flood-and-start.ts';
@@ -27,6 +27,7 @@ const SECTIONS: readonly Section[] = [
   QUIET_GATEWAY,
   LARGE_CLUSTER,
   CONNECTIONS,
+  SECCOMP_FILTER,
   KERNEL_PATH,
   DATAGRAMS,
   FLOOD_AND_START,

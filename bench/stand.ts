@@ -5,7 +5,9 @@
 
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { copyDist } from '../test/lab/dist.ts';
+import type { Status } from '../src/control/api/status.ts';
+import { SYS_SECCOMP } from '../test/confinement/refusing-kernel.ts';
+import { copyDist, type Dist } from '../test/lab/dist.ts';
 import { type LabDns, startDns } from '../test/lab/dns.ts';
 import { type Gateway, type LabPod, startGateway } from '../test/lab/gateway.ts';
 import { createLab, type Host, type Lab } from '../test/lab/lab.ts';
@@ -13,8 +15,8 @@ import { ipBatch } from '../test/lab/netns.ts';
 import { LABEL, LABEL_HEADER } from './payloads.ts';
 import { CORES, native, type Program, pin, sleep, start } from './processes.ts';
 
-/** `gateway`: a fence that a gateway puts there from outside. `none`: the app alone. */
-export type ProxyName = 'fence' | 'gateway' | 'nginx' | 'haproxy' | 'c' | 'none';
+/** `gateway`: a fence that a gateway puts there from outside. `unconfined`: the same without its seccomp filter. `none`: the app alone. */
+export type ProxyName = 'fence' | 'gateway' | 'unconfined' | 'nginx' | 'haproxy' | 'c' | 'none';
 
 export const GOSSIP_PORT = 7946;
 /** A proxy that is no fence needs another port than its app. */
@@ -86,7 +88,7 @@ export async function openArm(
 ): Promise<Arm> {
   const host = lab.addHost(`${proxy}-${protocol}`);
   widenPorts(host);
-  const isFenced = proxy === 'fence' || proxy === 'gateway';
+  const isFenced = proxy === 'fence' || proxy === 'gateway' || proxy === 'unconfined';
   const strips = isFenced || (proxy === 'c' && protocol === 'udp');
   const app = `${host.ipv4}:${isFenced || proxy === 'none' ? GOSSIP_PORT : OTHER_PORT}`;
   const sink = start(host, CORES.load, native(`${protocol}-sink`), sinkArgs(strips, app), APP_UID);
@@ -131,18 +133,42 @@ export async function openDns(lab: Lab): Promise<LabDns> {
 const ADMIT = { cidrs: ['10.0.0.0/8'] };
 
 /** Puts a sidecar or a gateway's fence in front of the app on `host`, and returns the process id. */
-async function startFenceOf(lab: Lab, host: Host, proxy: 'fence' | 'gateway'): Promise<number> {
+async function startFenceOf(lab: Lab, host: Host, proxy: 'fence' | 'gateway' | 'unconfined'): Promise<number> {
   if (proxy === 'fence') return (await host.fence(fenceConfig(), { until: 'ready', env: IMAGE_ENV })).process().pid;
-  const gateway = await openGateway(lab, { cluster: LABEL, admit: ADMIT });
+  const isConfined = proxy === 'gateway';
+  const gateway = await openGateway(lab, { cluster: LABEL, admit: ADMIT }, `node-of-${proxy}`, isConfined);
   await guard(gateway, [{ host, name: host.name, release: 'bench' }]);
+  const status = (await gateway.get('/api/v1/status')) as Status;
+  if (status.gateway?.isConfined !== isConfined) throw new Error(`${proxy}: isConfined is not ${isConfined}`);
   return gateway.process().pid;
 }
 
 /** A gateway at `accept`, on a new host with the name `node`. */
-export function openGateway(lab: Lab, settings: object, node = 'node'): Promise<Gateway> {
+export function openGateway(lab: Lab, settings: object, node = 'node', isConfined = true): Promise<Gateway> {
   const dist = copyDist();
   process.once('exit', dist.remove);
-  return startGateway(lab.addHost(node), dist, { stage: 'accept', ...settings });
+  return startGateway(lab.addHost(node), isConfined ? dist : withoutFilter(dist), { stage: 'accept', ...settings });
+}
+
+/** The seccomp call fails before it reaches the kernel. A filter that denied the call would have a cost of its own. */
+function withoutFilter(dist: Dist): Dist {
+  const entry = join(dist.entry, '..', 'without-filter.cjs');
+  writeFileSync(
+    entry,
+    `const koffi = require('koffi');
+    const { load } = koffi;
+    koffi.load = (...path) => {
+      const library = load(...path);
+      const func = (...signature) => {
+        const call = library.func(...signature);
+        const isSyscall = /\\bsyscall\\b/.test(signature[0]);
+        return isSyscall ? (number, ...args) => call(number === ${SYS_SECCOMP} ? -1 : number, ...args) : call;
+      };
+      return { func };
+    };
+    require(${JSON.stringify(dist.entry)});`,
+  );
+  return { ...dist, entry };
 }
 
 /** Tells the gateway of `pods`. Resolves once those on its `node` have rules and sockets, with the time that this took, ms. */

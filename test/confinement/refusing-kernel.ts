@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { BPF, BpfProgram } from '../../src/proxy/flood/bpf.ts';
 import type { Dist } from '../lab/dist.ts';
 
-const SYS_SECCOMP = process.arch === 'x64' ? 317 : 277;
+export const SYS_SECCOMP = process.arch === 'x64' ? 317 : 277;
 const RETURN_EPERM = 0x0005_0001;
 const RETURN_ALLOW = 0x7fff_0000;
 

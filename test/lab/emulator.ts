@@ -193,7 +193,7 @@ function addCheckout(target: string, architecture: Architecture, runs: readonly 
   unpackNpm(`${koffi}@${readLock(CHECKOUT)[koffiPath]?.version}`, join(target, koffiPath));
   // The lab expects the checkout two directories above its code, and these programs beside its code.
   const bundled = join(target, 'test/bundled');
-  for (const path of ['test/lab/api-server.cjs', 'test/netns/transparent-app.cjs']) {
+  for (const path of ['test/lab/api-server.cjs', 'test/netns/transparent-app.cjs', 'test/confinement/probe.cjs']) {
     cpSync(join(CHECKOUT, path), join(bundled, basename(path)));
   }
   // tap loads this package past the bundler, to print React elements. No test here has one.

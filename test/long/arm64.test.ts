@@ -11,6 +11,11 @@ const RUNS: readonly TestRun[] = [
     only: /^both directions/,
   },
   { name: 'a gateway enters the namespaces of pods', file: 'test/netns/gateway.test.ts' },
+  {
+    name: 'the seccomp filter confines a gateway',
+    file: 'test/netns/gateway-confinement.test.ts',
+    only: /^a confined/,
+  },
   { name: "a handshake shows the ring's tag", file: 'test/netns/ring-tag.test.ts' },
   { name: "the flood guard's filter", file: 'test/proxy/flood/filter.test.ts', only: /kernel|loopback/ },
   { name: 'who listens on a port', file: 'test/proxy/transparent/listeners.test.ts' },

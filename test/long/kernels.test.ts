@@ -18,6 +18,11 @@ const MACHINES: readonly EmulatedMachine[] = [
 
 /** Other tests of rules whose effect depends on the kernel. */
 const RULE_TESTS: readonly TestRun[] = [
+  {
+    name: 'the seccomp filter confines a gateway',
+    file: 'test/netns/gateway-confinement.test.ts',
+    only: /^a confined/,
+  },
   { name: 'meshes are detected', file: 'test/netns/mesh.test.ts', only: /^meshes that were there first/ },
   { name: "a pod's own addresses are recognized", file: 'test/netns/own-addresses.test.ts' },
 ];
