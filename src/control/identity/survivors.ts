@@ -1,7 +1,8 @@
 /**
- * Reconnects the app with a survivor: a running member that the app has declared dead (missing-members.ts), or that is
- * about to declare the app dead (core/gossip/missed-refutations.ts). Fences withhold gossip from a member that does not
- * respond, so they can prevent memberlist's own recovery from a suspicion or a short network partition.
+ * Reconnects the app with a survivor: a running member that the app is separated from by a false failure report. Either
+ * the app has declared that member dead (missing-members.ts), or the member is about to declare the app dead
+ * (core/gossip/missed-refutations.ts). Fences withhold gossip from a member that does not respond, so they can prevent
+ * memberlist's own recovery from a suspicion or a short network partition.
  *
  * Every fence of the ring does this, and each attempt makes two members serialise their whole state. So a fence tries
  * one survivor at a time, chosen at random. Gossip reconnects the others.
@@ -9,11 +10,12 @@
 
 import { Backoff } from '../../base/process/backoff.ts';
 import { type Clock, every } from '../../base/process/clock.ts';
+import { MISSED_REFUTATION_KEPT_MS } from '../../core/gossip/missed-refutations.ts';
 import type { Contact } from '../../core/gossip/open-joins.ts';
 import { type IntroductionOptions, introduce } from './join-retries.ts';
 import { halfOf, type RingHalf } from './join-veto.ts';
 
-const POLL_INTERVAL_MS = 1_000;
+const POLL_INTERVAL_MS = MISSED_REFUTATION_KEPT_MS / 2;
 /** The pause after each attempt doubles, also after a successful one, because the member may be declared dead again. */
 const PAUSE_FIRST_MS = 2_000;
 const PAUSE_MAX_MS = 60_000;

@@ -67,6 +67,7 @@ export class Ring implements FenceRing {
   readonly answers: SharedAnswers;
   readonly leader: RingLeader;
   #fences: readonly FenceState[] = [];
+  #lastRemovalMs = Number.NEGATIVE_INFINITY;
   /** The counters of removed fences, so that the ring's totals never decrease. */
   readonly #removedFenceCounters = new ArrayBuffer(COUNTER_BYTES);
   readonly #foreignLabels = new ForeignLabelCounters(RING_FOREIGN_LABELS_MAX);
@@ -99,6 +100,11 @@ export class Ring implements FenceRing {
     return this.#fences;
   }
 
+  /** When a fence was last removed. */
+  get lastRemovalMs(): number {
+    return this.#lastRemovalMs;
+  }
+
   /** The gateways on the nodes that have pods of the ring, as last reported by the leader. */
   gateways(): readonly GatewayAddress[] {
     return this.leader.gateways();
@@ -111,6 +117,7 @@ export class Ring implements FenceRing {
   /** Call this method before the fence stops, while the fence's counters can still be read. */
   remove(fence: FenceState): void {
     this.#fences = this.#fences.filter((other) => other !== fence);
+    this.#lastRemovalMs = this.#clock.now();
     addCounters(this.#removedFenceCounters, fence.counterBuffers());
     if (this.#fences.length <= 1) this.answers.clear();
     const step = fence.adoption.machine.manualStep();

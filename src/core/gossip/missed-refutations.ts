@@ -14,12 +14,13 @@ export const MISSED_REFUTATION_KEPT_MS = 2_000;
 const PEERS_MAX = 8;
 
 export class MissedRefutations {
+  /** The newest suspicion. A peer that repeats an older one has missed a refutation too. */
   #suspicion: { readonly name: string; readonly incarnation: number; readonly firstMs: number } | undefined;
   #peers: readonly { readonly address: string; readonly atMs: number }[] = [];
 
   /** Records that the peer at `address` has sent a suspect message about the app, whose name is `name`. */
   record(address: string, name: string, incarnation: number, atMs: number): void {
-    if (this.#suspicion?.name !== name || this.#suspicion.incarnation !== incarnation) {
+    if (this.#suspicion?.name !== name || this.#suspicion.incarnation < incarnation) {
       this.#suspicion = { name, incarnation, firstMs: atMs };
       this.#peers = [];
     } else if (atMs - this.#suspicion.firstMs >= REFUTATION_SPREAD_MS) {

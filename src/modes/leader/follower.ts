@@ -34,6 +34,7 @@ import type { LocalPod } from '../gateway/pod-reconciler.ts';
 import { qualifiedName } from '../gateway/survey.ts';
 import type { QueryGateway } from './collect-reports.ts';
 import { applyFleetStep, latestFleetStepOf, queryPeersForFleetStep, reportSteps } from './fleet-steps.ts';
+import { FORMER_NODE_KEPT_MS } from './former-nodes.ts';
 import {
   LISTED_MAX,
   type NodeReport,
@@ -249,8 +250,10 @@ export class Follower {
   }
 
   #signedResponse(report: NodeReport, request: ReportRequest, token: string): AdminResponse {
-    const { rings, emptyRings } = this.#options;
-    const text = JSON.stringify({ ...report, ...reportSteps([...rings(), ...emptyRings()]) } satisfies NodeReport);
+    const { clock, rings, emptyRings } = this.#options;
+    // An older command could belong to an earlier installation of the app.
+    const justLeft = emptyRings().filter(({ lastRemovalMs }) => clock.now() - lastRemovalMs < FORMER_NODE_KEPT_MS);
+    const text = JSON.stringify({ ...report, ...reportSteps([...rings(), ...justLeft]) } satisfies NodeReport);
     const headers = { [SIGNATURE_HEADER]: signReport(token, request.nonce, text) };
     return { status: 200, contentType: JSON_TYPE, body: text, headers };
   }

@@ -3,24 +3,24 @@
  * only the gateways of those nodes know the command, so the leader keeps querying them. No I/O.
  */
 
-/** Covers the replacement of all pods, and retries of a failed status update. */
+/** Covers the reone of all pods, and retries of a failed status update. */
 export const FORMER_NODE_KEPT_MS = 60_000;
 
-export interface Placement {
+export interface RingNode {
   readonly ring: string;
   readonly node: string;
 }
 
 export class FormerNodes {
-  #current: readonly Placement[] = [];
-  #former: readonly (Placement & { readonly leftMs: number })[] = [];
+  #current: readonly RingNode[] = [];
+  #former: readonly (RingNode & { readonly leftMs: number })[] = [];
 
   /** `current` lists the nodes that have pods of each ring now. */
-  update(current: readonly Placement[], nowMs: number): void {
+  update(current: readonly RingNode[], nowMs: number): void {
     const keys = new Set(current.map(keyOf));
-    const left = this.#current.map((placement) => ({ ...placement, leftMs: nowMs }));
+    const left = this.#current.map((one) => ({ ...one, leftMs: nowMs }));
     this.#former = [...this.#former, ...left].filter(
-      (placement) => !keys.has(keyOf(placement)) && nowMs - placement.leftMs < FORMER_NODE_KEPT_MS,
+      (one) => !keys.has(keyOf(one)) && nowMs - one.leftMs < FORMER_NODE_KEPT_MS,
     );
     this.#current = current;
   }
@@ -30,11 +30,11 @@ export class FormerNodes {
   }
 
   of(ring: string): readonly string[] {
-    return this.#former.filter((placement) => placement.ring === ring).map(({ node }) => node);
+    return this.#former.filter((one) => one.ring === ring).map(({ node }) => node);
   }
 }
 
 /** A node's name contains no slash. */
-function keyOf({ ring, node }: Placement): string {
+function keyOf({ ring, node }: RingNode): string {
   return `${node}/${ring}`;
 }

@@ -28,6 +28,9 @@ t.test('a peer that repeats an old suspicion of the app has missed the refutatio
   t.strictSame(peersAt(6), ['10.0.0.3'], 'the other may have received it since');
   receive(6, '10.0.0.3', { incarnation: 2 });
   t.strictSame(peersAt(6), [], 'the app refutes a new suspicion by itself');
+  receive(9, '10.0.0.2');
+  receive(9, '10.0.0.3', { incarnation: 2 });
+  t.strictSame(peersAt(9), ['10.0.0.2', '10.0.0.3'], 'peers can be stuck at different suspicions');
 });
 
 t.test('only suspicions that reach the app and are about the app count', async (t) => {

@@ -23,11 +23,14 @@ t.test('a fence retries the joins that failed at the fence that it replaces', as
   const former = await createFence(t, configOf({ stage: 'accept' }));
   const join = { address: '10.0.0.7', transport: 'native', atMs: former.context.now() } as const;
   former.inspection.gossip?.openJoins.renew(join.address, join.atMs, join.transport);
-  const inherited = new InheritedJoins({ has: () => false });
+  const files = new Set(['netns-1', 'netns-2']);
+  const inherited = new InheritedJoins({ has: (file) => files.has(file) });
   inherited.store('netns-1', [former]);
+  inherited.store('netns-2', []);
   const { starts } = fenceStarts([former.config], { ...podOf(former), openJoins: inherited.of('netns-1') });
   const next = await createFence(t, former.config, { starts });
   t.strictSame(next.inspection.gossip?.openJoins.all(next.context.now()), [join]);
+  files.delete('netns-1');
   inherited.store('netns-2', []);
   t.equal(inherited.of('netns-1'), undefined, 'the joins are dropped once their namespace is gone');
 });
