@@ -29,12 +29,13 @@ async function ringOfFour(t: Test, name: string) {
   const apps = await Promise.all(hosts.map((host) => startKv(lab, host, how)));
   for (const app of apps.slice(1)) for (const host of hosts) await app.command(`join ${host.ipv4}:${GOSSIP_PORT}`);
   await headline(t, gateway, HEALTHY);
+  const views = () => Promise.all(apps.map(async (app) => (await app.members()).toSorted().join()));
   const waitForViews = (wanted: readonly string[]) =>
     eventually('the member lists', BOUND_MS, async () => {
-      const views = await Promise.all(apps.map(async (app) => (await app.members()).toSorted().join()));
-      return views.join(' ') === wanted.join(' ') ? undefined : views.join(' ');
+      const found = (await views()).join(' ');
+      return found === wanted.join(' ') ? undefined : found;
     });
-  return { gateway, hosts, waitForViews };
+  return { gateway, hosts, views, waitForViews };
 }
 
 /** Applies `verdict` to the gossip that leaves `host` for one of `peers`. Returns a function that removes the rule. */
@@ -59,22 +60,20 @@ async function accuse(from: Host, to: Host, accused: Host): Promise<void> {
 }
 
 t.test('a member whose refutation was lost is not declared dead', { skip }, async (t) => {
-  const { gateway, hosts, waitForViews } = await ringOfFour(t, 'refute');
+  const { gateway, hosts, views } = await ringOfFour(t, 'refute');
   const [accused, ...others] = hosts;
   const unblock = blockGossip(accused, others, 'reject with tcp reset');
   await accuse(hosts[1], accused, accused);
   await accuse(hosts[1], hosts[2], accused);
   await sleep(2_000);
   unblock();
-  const isLogged = () =>
-    gateway
-      .process()
-      .lines()
-      .some((line) => /reconnected the app with pod-[1-3] /.test(line));
-  await eventually('the fence delivers the refutation', BOUND_MS, async () => (isLogged() ? undefined : 'not logged'));
-  await waitForViews([WHOLE, WHOLE, WHOLE, WHOLE]);
-  const log = gateway.process().lines().join('\n');
-  t.match(log, /"fence":"default\/pod-0".*reconnected the app/, 'the fence of the accused member acted');
+  const seen = new Set<string>();
+  await eventually("the accused member's fence delivers the refutation", BOUND_MS, async () => {
+    for (const view of await views()) seen.add(view);
+    const log = gateway.process().lines().join('\n');
+    return /"fence":"default\/pod-0".*reconnected the app with pod-[1-3] /.test(log) ? undefined : 'not logged';
+  });
+  t.strictSame([...seen], [WHOLE], 'no member list has lacked a member');
 });
 
 t.test('the halves of a partitioned ring are reconnected', { skip }, async (t) => {

@@ -4,6 +4,7 @@ import type { FenceEnv } from '../../../src/control/fence/parts.ts';
 import type { FenceConfig } from '../../../src/inputs/config/resolve.ts';
 import type { LocalPod } from '../../../src/modes/gateway/pod-reconciler.ts';
 import { Follower, ROSTER_TTL_MS } from '../../../src/modes/leader/follower.ts';
+import { FORMER_NODE_KEPT_MS } from '../../../src/modes/leader/former-nodes.ts';
 import { type NodeReport, type ReportRequest, reportSchema } from '../../../src/modes/leader/messages.ts';
 import type { RingStatus } from '../../../src/modes/leader/status.ts';
 import { wish } from '../../control/adoption/stages.ts';
@@ -35,7 +36,7 @@ async function follow(t: Test, config: Partial<FenceConfig> = {}, env: Partial<F
     node: 'n1',
     notReady: () => [],
     rings: () => pod.rings.list(),
-    emptyRings: () => [],
+    emptyRings: () => pod.rings.listEmpty(),
     gateway: () => gatewayState({}),
     localPods: () => cluster.pods,
     isPlacedHere: async ({ address }) => address === PEER,
@@ -102,6 +103,16 @@ t.test('the GossipRing controls a stage only while there is a leader, unless it 
   t.strictSame(controls(), [true, false, false]);
   cluster.status = { heldAt: 'observe' };
   t.strictSame(controls(), [true, true, true]);
+});
+
+t.test("a --fleet command is reported for a limited time after the ring's last fence has gone", async (t) => {
+  const { pod, fence, ask } = await follow(t);
+  const request = { ...wish('observe'), force: true, fleet: { sequence: 1, atMs: 1 } };
+  await pod.rings.of(fence.config).requestStage(request);
+  pod.rings.remove(fence);
+  matches(t, (await ask({})).manualSteps, [{ ring: 'blue', kind: 'down', stage: 'observe' }]);
+  await pod.clock.pass(FORMER_NODE_KEPT_MS);
+  t.strictSame((await ask({})).manualSteps, []);
 });
 
 t.test('a gateway answers for its pods, and rejects a request that it cannot parse', async (t) => {
