@@ -8,7 +8,7 @@ export interface Tier {
 }
 
 export const TIERS = {
-  quick: { command: 'npm test', minutes: 2 },
+  quick: { command: 'npm test', minutes: 1.5 },
   simulation: { command: 'npm run test:simulation', minutes: 5 },
   system: { command: 'npm run test:system', minutes: 15 },
   kubernetes: { command: 'npm run test:kubernetes', minutes: 15 },
@@ -157,7 +157,6 @@ const OWN_PROCESS = [
   // These exit early on a machine that cannot run them.
   'test/proxy/transparent/syscalls.',
   'test/proxy/transparent/tcp/',
-  'test/report/admin/overview/real-rings.',
 ];
 
 /** Starting a process and loading the sources costs more than most quick tests, so those of a layer share one. */
