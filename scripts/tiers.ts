@@ -119,7 +119,7 @@ export function groupOf(file: string): Group {
 /** Two of these together fill two cores, so only one runs at a time. */
 export const HEAVY = /^test\/(long\/(adoption-|encryption\.)|kubernetes\/rig\/(rings\/|sidecar\/|tenants\.))/;
 
-/** These take long. They start first, so that the run does not end with one of them running alone. */
+/** These take long, or their batches do. They start first, so that the run does not end with one of them running alone. */
 const STARTS_FIRST = [
   'test/interop/verdicts.',
   'test/kubernetes/rig/tenants.',
@@ -127,9 +127,11 @@ const STARTS_FIRST = [
   'test/long/hold.',
   'test/long/kernels.',
   'test/long/recycled.',
+  'test/modes/run/ready-checks.',
   'test/netns/gateway-proof.',
   'test/netns/hold.',
   'test/netns/mesh.',
+  'test/proxy/flood/kernel-drops.',
   'test/proxy/transparent/tcp/same-tests.',
   'test/simulation/scenes.',
   'test/simulation/scenes/seeds.',
