@@ -29,11 +29,14 @@ export async function assertConfined(t: Test, { pid, entry, directory, run }: Pr
 
   t.ok(filters.ofThreads.length > 5, `the gateway has ${filters.ofThreads.length} threads`);
   t.ok(Math.min(...filters.ofThreads) > filters.own, 'each of its threads has the filter');
+  t.equal(new Set(filters.ofThreads).size, 1, 'all threads have the same number of filters');
   const classes = Object.keys(control['main thread'] ?? {});
   const allowed = classes.filter((name) => name.startsWith('allowed'));
   for (const place of ['main thread', 'new thread', 'child'])
     t.strictSame(succeeded(confined[place]), allowed, `only the allowed calls succeed in its ${place}`);
-  const ofReader = succeeded(confined['child with DAC_READ_SEARCH']).filter((name) => !allowed.includes(name));
+  const reader = confined['child with DAC_READ_SEARCH'];
+  t.strictSame(Object.keys(reader ?? {}), classes, 'its child with DAC_READ_SEARCH tries every class');
+  const ofReader = succeeded(reader).filter((name) => !allowed.includes(name));
   t.strictSame(ofReader, [], 'no denied call succeeds in its child with DAC_READ_SEARCH');
   const possible = Object.values(control).flatMap(succeeded);
   return classes.filter((name) => !possible.includes(name));

@@ -36,7 +36,7 @@ function probe(entry, directory) {
       fs.closeSync(fd);
     }
   };
-  const [AT_FDCWD, NEWUTS, NEWNET, SIGCHLD, SIGUSR1] = [-100, 0x400_0000, 0x4000_0000, 17, 10];
+  const [AT_FDCWD, NEWUTS, NEWNET, SIGCHLD, SIGUSR1, SI_QUEUE] = [-100, 0x400_0000, 0x4000_0000, 17, 10, -1];
 
   // Make every permitted capability effective.
   const capabilities = Buffer.from(new ArrayBuffer(24));
@@ -49,6 +49,8 @@ function probe(entry, directory) {
   fs.writeFileSync(file, '', { flag: 'wx' });
   const fd = fs.openSync(file, 'r');
   const child = load('node:child_process').spawn('sleep', ['30']);
+  const pidfd = call([434], child.pid);
+  const queuedSignal = struct(SIGUSR1, 0, SI_QUEUE);
   const attempts = {
     mount() {
       call([165, 40], 'none', scratch, 'tmpfs');
@@ -88,7 +90,14 @@ function probe(entry, directory) {
     'SIGUSR1 for I/O': () => call([72, 25], fd, 10, SIGUSR1),
     // PTRACE_SEIZE
     ptrace: () => call([101, 117], 0x4206, child.pid),
+    // The child's standard input.
+    pidfd_getfd: () => fs.closeSync(call([438], pidfd, 0)),
     SIGUSR1: () => call([62, 129], child.pid, SIGUSR1),
+    'SIGUSR1 with tkill': () => call([200, 130], child.pid, SIGUSR1),
+    'SIGUSR1 with tgkill': () => call([234, 131], child.pid, child.pid, SIGUSR1),
+    'SIGUSR1 with rt_sigqueueinfo': () => call([129, 138], child.pid, SIGUSR1, queuedSignal),
+    'SIGUSR1 with rt_tgsigqueueinfo': () => call([297, 240], child.pid, child.pid, SIGUSR1, queuedSignal),
+    'SIGUSR1 with pidfd_send_signal': () => call([424], pidfd, SIGUSR1),
     ...(process.arch === 'x64' && {
       'writing with open': () => fs.closeSync(call([2], file, fs.constants.O_WRONLY)),
       creat: () => fs.closeSync(call([85], file, 0o600)),
@@ -113,6 +122,7 @@ function probe(entry, directory) {
     }
   }
   child.kill('SIGKILL');
+  fs.closeSync(pidfd);
   fs.closeSync(fd);
   fs.rmSync(scratch, { recursive: true });
   return results;

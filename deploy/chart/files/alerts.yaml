@@ -435,7 +435,7 @@ groups:
           severity: warning
         annotations:
           summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: {{ if eq $labels.code \"gossip_past_fence\" }}Gossip bypasses the fence: the app advertises its own port, or runs as the wrong user.{{ end }}{{ if eq $labels.code \"gossip_port_differs\" }}The app gossips on another port than its pod declares.{{ end }}{{ if eq $labels.code \"peer_port_not_fenced\" }}Connections to a member's port bypass the sender's fence.{{ end }}{{ if eq $labels.code \"port_not_fenced\" }}Gossip uses an unfenced port, so rings can merge through it.{{ end }}"
-          description: Run `ringfence status` for the details. {{ if eq $labels.code "gossip_past_fence" }}Advertise the fence's port, or correct `transparent.host.user`.{{ end }}{{ if eq $labels.code "gossip_port_differs" }}Set the pod annotation `ringfence.dev/port`.{{ end }}{{ if eq $labels.code "peer_port_not_fenced" }}Add the port to the sender's `transparent.peerPorts`.{{ end }}{{ if eq $labels.code "port_not_fenced" }}Use the fenced port, or add the other to `transparent.peerPorts`. Exclude gossip ports from any service mesh.{{ end }}
+          description: Run `ringfence status` for the details. {{ if eq $labels.code "gossip_past_fence" }}Advertise the fence's port, or correct `transparent.host.user`.{{ end }}{{ if eq $labels.code "gossip_port_differs" }}Set the pod annotation `ringfence.dev/port`.{{ end }}{{ if eq $labels.code "peer_port_not_fenced" }}Add the port to the sender's `transparent.peerPorts`.{{ end }}{{ if eq $labels.code "port_not_fenced" }}Use the fenced port, or add the other to `transparent.peerPorts`. If a service mesh intercepts it, see `ringfence status`.{{ end }}
           runbook_url: docs/oncall/findings.md#ringfenceportnotfenced
       - alert: RingfenceMemberUnreachable
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"member_unreachable"})
@@ -632,7 +632,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ with $labels.cluster }}In {{ . }}: {{ end }}A gateway lacks its seccomp filter, so compromising it compromises its node."
+          summary: "{{ with $labels.cluster }}In {{ . }}: {{ end }}A gateway has no seccomp filter, which endangers its node."
           description: "`ringfence status` shows the cause."
           runbook_url: docs/oncall/findings.md#ringfencegatewayunconfined
       - alert: RingfenceWebhookCertificateExpires

@@ -104,7 +104,7 @@ function adviceFor({ exclusions, peersIgnoreExclusions }: Mesh, ports: readonly 
   const manual = 'docs/install/networks.md#service-meshes';
   if (exclusions === undefined) {
     return (
-      "this mesh cannot exclude a port. Keep the pod in the mesh, and protect the ring with an AuthorizationPolicy or the app's own cluster label. " +
+      "this mesh cannot exclude a port. Keep the pod in the mesh, and protect the ring with an AuthorizationPolicy (TCP only) or the app's own cluster label. " +
       'Adding a label in a single rollout splits the ring. ' +
       `Leaving the mesh turns off mTLS and AuthorizationPolicies on all of the pod's ports (${manual})`
     );

@@ -962,7 +962,7 @@ const ROWS = {
     scope: 'process',
     level: 'problem',
     alert: alert('GatewayUnconfined', 'warning', '15m'),
-    summary: 'A gateway lacks its seccomp filter, so compromising it compromises its node.',
+    summary: 'A gateway has no seccomp filter, which endangers its node.',
     remedy: '`ringfence status` shows the cause.',
     isLoggedAtOnce: true,
     say: (why: string) =>
@@ -991,7 +991,7 @@ const ROWS = {
     alert: alert('PortNotFenced', 'warning'),
     summary: 'Gossip uses an unfenced port, so rings can merge through it.',
     remedy:
-      'Use the fenced port, or add the other to `transparent.peerPorts`. Exclude gossip ports from any service mesh.',
+      'Use the fenced port, or add the other to `transparent.peerPorts`. If a service mesh intercepts it, see `ringfence status`.',
     object: { reason: 'PortNotFenced' },
     title: 'PORT NOT FENCED',
     say: withFullStop,

@@ -36,7 +36,7 @@ export function neighbourOf(address: Uint8Array): Uint8Array {
  * not know which service mesh is involved.
  */
 export function takenText(ports: readonly number[]): string {
-  return `another program, such as a service mesh proxy, intercepts connections on gossip port ${ports.join(' or ')}: exclude the port from the mesh in both directions, which turns off its mTLS and authorization (docs/install/networks.md#service-meshes)`;
+  return `another program, such as a service mesh proxy, intercepts connections on gossip port ${ports.join(' or ')}: exclude the port from the mesh in both directions, which turns off its mTLS and authorization. With Istio, first read docs/install/networks.md#service-meshes, or the rollout can split the ring`;
 }
 
 export class PortWatch {
