@@ -17,8 +17,10 @@ for (const seed of SEEDS) {
 }
 
 t.test('a member at observe that has joined another ring comes back once someone follows the status', async (t) => {
-  const scene = readScene('cluster 2 none, lose-api, annotate-pod agents observe, force-delete agents 1 late knocking');
-  // About half of the seeds lead to that situation.
+  const scene = readScene(
+    'cluster 2 none, annotate-pod agents observe then wait 0.1 then lose-api, recycle agents 1 knocking',
+  );
+  // About a third of the seeds lead to that situation.
   let wasFollowed = false;
   for (let seed = 1; seed <= 12 && !wasFollowed; seed++) {
     const { faults, lines } = await playScene(scene, `${seed}`);
