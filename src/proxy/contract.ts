@@ -5,6 +5,7 @@
  */
 
 import type { FrameSource } from '../core/gossip/gossip.ts';
+import type { ExchangeResult } from '../core/gossip/history/kinds.ts';
 import type { PodDirectory } from '../core/gossip/merge/pod-directory.ts';
 import type { QuarantineRules, QuarantineSet } from '../core/gossip/merge/quarantine.ts';
 import type { PeerTable, PeerTableOptions } from '../core/gossip/peers.ts';
@@ -66,19 +67,16 @@ export interface LabelOverMtu {
 /** A connection that the app opened to a peer, and that the fence could not establish. */
 export interface FailedDial {
   readonly peer: Endpoint;
-  readonly startedMs: number;
   /** The error message, in one line. */
   readonly cause: string;
 }
-
-/** How an established connection failed. `closed` means that the peer closed it without a response. */
-export type ExchangeFailure = 'stalled' | 'reset' | 'closed' | 'rejected';
-export type ExchangeResult = 'completed' | ExchangeFailure;
 
 /** A connection that the app opened to a peer, other than one that only carries a gossip packet. */
 export interface FinishedExchange {
   readonly peer: Endpoint;
   readonly result: ExchangeResult;
+  /** The bytes that the fence has read, in both directions. */
+  readonly bytes: number;
 }
 
 /**

@@ -1,11 +1,11 @@
 /** Compares the reported signals with the members' own tables and logs, whatever has caused a problem. Pure. */
 
-import { FAILING_MS } from '../../src/control/health/failed-exchanges.ts';
+import { APP_RETRIES_WITHIN_MS } from '../../src/control/health/failure-probes.ts';
 import { isInDoubt } from '../../src/report/findings/signals/signal.ts';
 import { type Moment, REPORTED_WITHIN_MS, type Report } from './report-judge.ts';
 
 /** The apps are well once they have had no problem for this long. The slowest signal takes as long to clear. */
-const WELL_AFTER_MS = FAILING_MS.reported + 20_000;
+const WELL_AFTER_MS = APP_RETRIES_WITHIN_MS + 20_000;
 /** A problem must have lasted about this long before any signal may be bad, unless a foreign member has joined. */
 const MOMENT_MS = 20_000;
 

@@ -180,7 +180,6 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState {
       rejoin,
       cutOffs: () => reportedCutOffs(parts, adoption, this.#cutOffs),
       lastCutOffMs: () => this.#cutOffs.lastCutOffMs(),
-      unreachable: () => adoption.identity.unreachable.all(),
       joinsWithoutKeys: withoutKeys,
       vetoedJoins: vetoed,
       kernelPath: this.#kernelPath,
@@ -433,7 +432,6 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState {
   #noteFailedDial(dial: FailedDial): void {
     const message = `cannot connect to ${formatEndpoint(dial.peer)} for the app: ${escapeText(dial.cause, CAUSE_BYTES)}`;
     this.context.onFault({ code: 'dial_failed', message });
-    this.adoption.identity.unreachable.recordFailure(dial);
     this.symptoms.noteFailedDial(dial);
   }
 
@@ -443,8 +441,6 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState {
    */
   async #tick(): Promise<void> {
     void this.#advertisedPort.tick();
-    void this.adoption.identity.unreachable.tick();
-    this.symptoms.tick();
     const { gossip } = this.inspection;
     const unanswered = gossip?.openJoins.takeUnanswered();
     if (unanswered !== undefined) this.appLabel.noteUnansweredJoin(unanswered);
@@ -452,9 +448,9 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState {
     void this.unstoppedPeers.tick();
     const isScanning = this.rest.beginScan();
     this.#kernelPath.reconcile(!isScanning);
+    this.symptoms.tick(isScanning);
     if (!isScanning) return;
     this.#syncKernelFallback();
-    this.symptoms.scan();
     this.app.recheck();
     void this.#cutOffs.tick();
     if (this.config.stripsOtherRings && this.rules.current.policy.stage !== 'observe') void this.#neighbours?.poll();

@@ -23,10 +23,9 @@ import { type MissingMembers, watchMissingMembers } from '../identity/missing-me
 import { createRememberedMembers, type RememberedMembers } from '../identity/remembered-members.ts';
 import { type AddressChecks, createLabelCheck, createTemporaryAdmission } from '../identity/temporary-admission.ts';
 import { queryUnlistedPeers } from '../identity/unlisted-pods.ts';
-import { UnreachableMembers } from '../identity/unreachable-members.ts';
 import { createIdentityProbe } from '../probe/identity-probe.ts';
 import { mostUsedTransport } from '../probe/ping.ts';
-import type { ProbeTarget } from '../probe/prober.ts';
+import type { PingRound, ProbeTarget } from '../probe/prober.ts';
 import type { FenceEvidence } from './evidence.ts';
 import type { OwnAddresses } from './own-addresses.ts';
 import type { FenceParts } from './parts.ts';
@@ -67,7 +66,10 @@ export interface FenceIdentity {
   /** Probes the members that appear to be foreign. Resolves once all have responded or timed out. Never rejects. */
   findForeignMembers(): Promise<void>;
   readonly missing: MissingMembers;
-  readonly unreachable: UnreachableMembers;
+  /** Prepares pings that carry the cluster label if the app's frames do. Undefined while the fence cannot ping. */
+  round(): PingRound | undefined;
+  /** Whether the member at the address should have a fence, and that fence is not running. Never rejects. */
+  isFenceDown(address: string): Promise<boolean>;
   /** Returns the members other than the app, each with its last sign of life. */
   otherMembers(): readonly MemberView[];
   /**
@@ -191,16 +193,6 @@ export function composeIdentity(parts: Parts, adoption: AdoptionParts): FenceIde
       const lastHeardMs = Math.max(member.lastHeardMs ?? 0, gossip.pingedMs(member.name));
       return member.app ? [] : { ...member, lastHeardMs };
     }) ?? [];
-  const unreachable = new UnreachableMembers({
-    clock,
-    round,
-    async isFenceDown(address) {
-      const pod = parts.env.podAt?.(address);
-      const shouldHaveFence = pod !== undefined && pod.whySkipped === undefined;
-      return shouldHaveFence && adminPort !== 0 && !isStopped && (await probes.queryAdmin(address)).outcome === 'none';
-    },
-    members: otherMembers,
-  });
   const probeOwnership = async (address: string) =>
     !own.has(address) && (await probeIdentity(address, [])) === 'answered';
   /** The peers that have tried to join, or are members and have sent the cluster label, but are not in the pod list. */
@@ -224,7 +216,12 @@ export function composeIdentity(parts: Parts, adoption: AdoptionParts): FenceIde
     },
     findForeignMembers,
     missing,
-    unreachable,
+    round,
+    async isFenceDown(address) {
+      const pod = parts.env.podAt?.(address);
+      const shouldHaveFence = pod !== undefined && pod.whySkipped === undefined;
+      return shouldHaveFence && adminPort !== 0 && !isStopped && (await probes.queryAdmin(address)).outcome === 'none';
+    },
     otherMembers,
     labelMode,
     probeOwnership,

@@ -33,7 +33,6 @@ import type { IsolationWatch } from '../identity/isolated-app.ts';
 import type { VetoedJoin } from '../identity/join-retries.ts';
 import type { MissingMember } from '../identity/missing-members.ts';
 import type { Rejoined } from '../identity/rejoin.ts';
-import type { UnreachableMember } from '../identity/unreachable-members.ts';
 import type { RecentRejections } from '../telemetry/recent-rejections.ts';
 import type { OwnAddresses } from './own-addresses.ts';
 import type { UnusedPort } from './unused-port.ts';
@@ -107,8 +106,6 @@ export interface FenceState {
      * know the app's member list.
      */
     missing(): readonly MissingMember[];
-    /** The running members that do not accept the app's connections. */
-    unreachable(): readonly UnreachableMember[];
     readonly loneApp: Pick<IsolationWatch, 'isIsolated' | 'unmet'>;
     readonly unusedPort: Pick<UnusedPort, 'isUnused' | 'isIdle' | 'isAppStarting' | 'ringStages' | 'isRingPort'>;
     readonly own: OwnAddresses;

@@ -1,109 +1,159 @@
-/** Connects the measurements of symptoms (control/health) to one fence. They send nothing, and feed no decision. */
+/** Connects the history of failures and the symptoms derived from it (control/health) to one fence. */
 
+import { endpointKey } from '../../core/gossip/gossip.ts';
+import { type KnownPeers, PeerHistory, type PeerMember } from '../../core/gossip/history/peer-history.ts';
 import { isAliveOrSuspect } from '../../core/gossip/members.ts';
 import { ringIdOf } from '../../inputs/config/resolve.ts';
 import type { FailedDial, FinishedExchange, Rejection } from '../../proxy/contract.ts';
 import type { Evidence } from '../adoption/readiness/evidence.ts';
 import { isAtForeignAddress } from '../adoption/readiness/ownership.ts';
 import { knowsMembers, whyUnreadable } from '../adoption/readiness/situation.ts';
-import { AbsentMembers, isExpectedToGossip } from '../health/absent-members.ts';
-import type { AffectedPeer } from '../health/affected-peer.ts';
-import { type BlockedPeer, BlockedPeers, blockedPeerOf } from '../health/blocked-peers.ts';
-import { FailedExchanges } from '../health/failed-exchanges.ts';
-import { type FailedJoin, FailedJoins, JOIN_WITHIN_MS } from '../health/failed-joins.ts';
+import { AbsentMembers, exemptionMs, type MissingAddress } from '../health/absent-members.ts';
+import { blockedPeerOf, recordRejection } from '../health/blocked-peers.ts';
+import { FailureProbes, SMALL_EXCHANGE_BYTES } from '../health/failure-probes.ts';
+import { memberSymptoms } from '../health/member-symptoms.ts';
 import { staleSources } from '../health/stale-sources.ts';
-import type { Symptoms } from '../health/symptoms.ts';
+import type { AffectedPeer, BlockedPeer, FailedConnection, Symptoms } from '../health/symptoms.ts';
 import { missingAmong } from '../identity/missing-members.ts';
 import type { FenceAdoption } from './adoption.ts';
 import { withIdlePods } from './evidence.ts';
 import type { FenceParts } from './parts.ts';
 
+/** Members that start together need a few attempts, and a fence retries a join that it has blocked. */
+const JOIN_WITHIN_MS = 45_000;
+
 type Parts = Pick<FenceParts, 'env' | 'settings' | 'rejections' | 'inspection' | 'context' | 'path'>;
+type FailingPeer = AffectedPeer & FailedConnection;
 
 export class SymptomWatch {
   readonly #parts: Parts;
   readonly #adoption: FenceAdoption;
-  readonly #absent = new AbsentMembers();
-  readonly #exchanges = new FailedExchanges();
-  readonly #joins = new FailedJoins();
-  readonly #blocked = new BlockedPeers();
-  /** Whether the app knew no other alive member at the last scan. */
+  readonly #history: PeerHistory;
+  readonly #absences: AbsentMembers;
+  readonly #probes: FailureProbes;
+  /** The following fields are as of the last scan. The app is alone if it knows no other alive member. */
   #isAlone = true;
-  /** Since when the app has been alone although it may have a peer to join, as of the last scan. */
+  #missing: readonly MissingAddress[] = [];
+  /** Since when the app has been alone although it may have a peer to join. */
   #lacksPeerSinceMs: number | undefined;
 
   constructor(parts: Parts, adoption: FenceAdoption) {
     this.#parts = parts;
     this.#adoption = adoption;
+    this.#history = parts.inspection.gossip?.history ?? new PeerHistory();
+    this.#absences = new AbsentMembers(this.#history);
+    const { round, isFenceDown } = adoption.identity;
+    this.#probes = new FailureProbes({ clock: parts.context, history: this.#history, round, isFenceDown });
   }
 
   noteRejection(rejection: Rejection): void {
-    this.#blocked.record(rejection, this.#parts.context.admission().admits(rejection.peer.address));
+    recordRejection(this.#history, rejection, this.#parts.context.admission().admits(rejection.peer.address));
   }
 
-  noteFailedDial({ peer }: FailedDial): void {
-    if (this.#isAlone) this.#joins.record(peer.address, 'unreachable', this.#parts.context.now());
-  }
-
-  noteExchange(exchange: FinishedExchange): void {
+  noteFailedDial({ peer, cause }: FailedDial): void {
     const nowMs = this.#parts.context.now();
-    if (this.#isAlone) this.#joins.record(exchange.peer.address, exchange.result, nowMs);
-    else this.#exchanges.record(exchange, nowMs);
+    this.#history.fail('dial', peer, nowMs, { cause });
+    if (this.#isAlone) this.#history.fail('join', { address: peer.address }, nowMs, { result: 'unreachable', cause });
   }
 
-  /** Call it every few seconds. It does nothing unless a connection has failed. */
-  tick(): void {
-    if (this.#exchanges.isEmpty()) return;
-    const { identity, evidence } = this.#adoption;
-    const others = new Set(evidence.evidence().flatMap((row) => (isAtForeignAddress(row) ? row.address : [])));
-    const isStaying = (address: string) => !this.#parts.env.podAt?.(address)?.isTerminating;
-    const members = identity.otherMembers().filter(({ address }) => !others.has(address) && isStaying(address));
-    this.#exchanges.update(members, this.#parts.context.now());
+  noteExchange({ peer, result, bytes }: FinishedExchange): void {
+    const history = this.#history;
+    const nowMs = this.#parts.context.now();
+    const failedBytes = history.get('exchange', peer)?.detail.bytes ?? 0;
+    if (this.#isAlone) history.fail('join', { address: peer.address }, nowMs, { result });
+    else if (result !== 'completed')
+      history.fail('exchange', peer, nowMs, { result, bytes: Math.max(bytes, failedBytes) });
+    // An answered ping does not show that a push/pull would complete.
+    else if (bytes >= Math.min(failedBytes, SMALL_EXCHANGE_BYTES)) history.succeed('exchange', peer, nowMs);
   }
 
-  /** Call it whenever the fence scans its tables (scan-throttle.ts). */
-  scan(): void {
-    const situation = this.#adoption.evidence.situation();
-    const isAppUp = this.#parts.path.appUp() !== false;
-    const missing = this.#missingMembers();
-    this.#absent.update(isAppUp && knowsMembers(situation) ? missing : [], situation.nowMs);
-    this.#isAlone = !situation.evidence.some(isAliveOrSuspect);
-    if (!this.#isAlone || !isAppUp) this.#joins.clear();
-    if (this.#isAlone && this.#mayHavePeer(missing)) this.#lacksPeerSinceMs ??= situation.nowMs;
-    else this.#lacksPeerSinceMs = undefined;
+  /** Call it every few seconds. `isScanning` is true if the fence scans its tables now (scan-throttle.ts). */
+  tick(isScanning: boolean): void {
+    const nowMs = this.#parts.context.now();
+    if (isScanning) this.#scan(nowMs);
+    this.#history.review(nowMs, this.#knownPeers(nowMs));
+    this.#absences.update(this.#missing, nowMs);
+    void this.#probes.tick();
   }
 
   read(): Symptoms {
     const nowMs = this.#parts.context.now();
+    const { gossip } = this.#parts.inspection;
+    const ofMembers = memberSymptoms(this.#history, (name) => gossip?.member(name), nowMs);
     return {
-      absent: this.#absent.all(),
-      recurringAbsences: this.#absent.recurring(nowMs),
-      justReturned: this.#absent.justReturned(this.#adoption.evidence.evidence().filter(isAliveOrSuspect), nowMs),
-      wronglySuspected: this.#wronglySuspected(nowMs),
-      failingPeers: this.#exchanges.failing(nowMs),
-      failedJoins: this.#failedJoins(nowMs),
-      retriedPings: this.#retriedPings(nowMs),
+      ...ofMembers,
+      ...this.#absences.read(() => this.#adoption.evidence.evidence().filter(isAliveOrSuspect), nowMs),
+      failingPeers: ofMembers.failingPeers.map((peer) => this.#withKnownCause(peer)),
+      failedJoins: this.#failedJoins(nowMs).map((join) => this.#withKnownCause(join)),
       blocked: this.#blockedPeers(nowMs),
     };
   }
 
-  #missingMembers(): readonly Evidence[] {
+  #scan(nowMs: number): void {
+    const situation = this.#adoption.evidence.situation();
+    const isAppUp = this.#parts.path.appUp() !== false;
+    const missing = this.#missingMembers();
+    this.#missing = isAppUp && knowsMembers(situation) ? missing : [];
+    this.#isAlone = !situation.evidence.some(isAliveOrSuspect);
+    if (!this.#isAlone || !isAppUp) this.#history.forget('join');
+    if (this.#isAlone && this.#mayHavePeer(missing, nowMs)) this.#lacksPeerSinceMs ??= nowMs;
+    else this.#lacksPeerSinceMs = undefined;
+  }
+
+  #knownPeers(nowMs: number): KnownPeers {
+    let members: ReadonlyMap<string, PeerMember> | undefined;
+    return {
+      memberAt: ({ address, port }) => {
+        members ??= this.#stayingMembers(nowMs);
+        return members.get(port === undefined ? address : endpointKey(address, port));
+      },
+      isExpected: (address) => this.#isMissing(address, nowMs),
+    };
+  }
+
+  /** Indexes the members by address, and by address and port. An alive member takes precedence over its predecessor. */
+  #stayingMembers(nowMs: number): ReadonlyMap<string, PeerMember> {
+    const { identity, evidence } = this.#adoption;
+    const { env, inspection } = this.#parts;
+    const foreign = new Set(evidence.evidence().flatMap((row) => (isAtForeignAddress(row) ? row.address : [])));
+    const members: PeerMember[] = identity
+      .otherMembers()
+      .filter(({ address }) => !foreign.has(address) && !env.podAt?.(address)?.isTerminating)
+      .sort((a, b) => Number(isAliveOrSuspect(a)) - Number(isAliveOrSuspect(b)) || a.lastSeenMs - b.lastSeenMs);
+    const app = inspection.gossip?.member(inspection.gossip.app() ?? '');
+    if (app !== undefined) members.push({ ...app, lastHeardMs: nowMs });
+    const keysOf = ({ address, port }: PeerMember) => [address, endpointKey(address, port)];
+    return new Map(members.flatMap((member) => keysOf(member).map((key) => [key, member] as const)));
+  }
+
+  #missingMembers(): readonly MissingAddress[] {
     const { evidence } = this.#adoption;
     // Without a list of members, only gossip shows who is missing.
-    if (this.#parts.settings.current.sources.length === 0)
-      return evidence.evidence().filter((row) => row.state === 'dead' && !isAtForeignAddress(row));
-    return missingAmong(evidence.evidence()).filter(
-      (row) => !evidence.isSpare(row.address) && isExpectedToGossip(row, this.#parts.env.podAt?.(row.address)),
-    );
+    if (this.#parts.settings.current.sources.length === 0) {
+      const dead = evidence.evidence().filter((row) => row.state === 'dead' && !isAtForeignAddress(row));
+      return dead.map(({ name, address }) => ({ name, address, exemptionMs: 0 }));
+    }
+    return missingAmong(evidence.evidence())
+      .filter(({ address }) => !evidence.isSpare(address))
+      .map((row) => {
+        const { name, address } = row;
+        return { name, address, exemptionMs: exemptionMs(row, this.#parts.env.podAt?.(address)) };
+      });
   }
 
-  #mayHavePeer(missing: readonly Evidence[]): boolean {
+  /** Whether DNS or the API server lists the address, and a member should be alive there but is not. */
+  #isMissing(address: string, nowMs: number): boolean {
+    if (this.#parts.settings.current.sources.length === 0) return false;
+    return this.#missing.some((one) => one.address === address && !this.#absences.isExempt(one, nowMs));
+  }
+
+  #mayHavePeer(missing: readonly MissingAddress[], nowMs: number): boolean {
     const hasMemberList = this.#parts.settings.current.sources.length > 0 && this.#adoption.admission.answered();
-    return !hasMemberList || missing.length > 0;
+    return !hasMemberList || missing.some((one) => !this.#absences.isExempt(one, nowMs));
   }
 
-  #failedJoins(nowMs: number): readonly FailedJoin[] {
-    const joins = this.#joins.lasting(nowMs);
+  #failedJoins(nowMs: number): readonly FailingPeer[] {
+    const joins = this.#history.all('join').filter(({ firstMs }) => nowMs - firstMs >= JOIN_WITHIN_MS);
     const { gossip } = this.#parts.inspection;
     if (joins.length === 0 || gossip === undefined) return [];
     const { evidence, own } = this.#adoption;
@@ -111,52 +161,47 @@ export class SymptomWatch {
     // The only member of a ring may dial its predecessor's address or an idle pod. Those failures stay on record, so a
     // pod that is listed later needs its own time to join.
     if (nowMs - (this.#lacksPeerSinceMs ?? nowMs) < JOIN_WITHIN_MS) return [];
-    if (!this.#mayHavePeer(this.#missingMembers())) return [];
+    if (!this.#mayHavePeer(this.#missingMembers(), nowMs)) return [];
     const departed = new Set(gossip.members(nowMs).flatMap(({ state, address }) => (state === 'left' ? address : [])));
     const unanswered = new Set(gossip.openJoins.all(nowMs).map(({ address }) => address));
     return joins
       .filter(({ address }) => !own.has(address) && !departed.has(address))
-      .filter(({ address, result }) => result !== 'completed' || unanswered.has(address))
-      .map((join) =>
-        join.result === 'completed' ? { ...join, peerError: gossip.peerRejections.lastError(join.address) } : join,
-      );
+      .filter(({ address, detail }) => detail.result !== 'completed' || unanswered.has(address))
+      .map(({ address, firstMs, detail }) => ({ name: undefined, address, sinceMs: firstMs, ...detail }));
   }
 
-  #wronglySuspected(nowMs: number): readonly AffectedPeer[] {
-    const suspicions = this.#parts.inspection.gossip?.appSuspicions.lasting(nowMs) ?? [];
-    return suspicions.map(({ name, address, atMs }) => ({ name, address, sinceMs: atMs }));
-  }
-
-  #retriedPings(nowMs: number): readonly AffectedPeer[] {
-    const retries = this.#parts.inspection.gossip?.pingRetries.lasting(nowMs) ?? [];
-    if (retries.length === 0) return [];
-    const members = this.#adoption.identity.otherMembers().filter(isAliveOrSuspect);
-    const names = new Map(members.map(({ address, name }) => [address, name]));
-    return retries.flatMap(({ address, sinceMs }) =>
-      names.has(address) ? { name: names.get(address), address, sinceMs } : [],
-    );
+  #withKnownCause(peer: FailingPeer): FailingPeer {
+    const { address, result } = peer;
+    if (result === 'rejected') return { ...peer, reason: this.#history.get('rejection', { address })?.detail.reason };
+    if (result === 'completed') return { ...peer, peerError: this.#parts.inspection.gossip?.peerErrors.last(address) };
+    return peer;
   }
 
   #blockedPeers(nowMs: number): readonly BlockedPeer[] {
     const { context, settings, env, rejections } = this.#parts;
     const { admission, machine, evidence, own } = this.#adoption;
     // Another stage rejects other frames.
-    const ongoing = this.#blocked.ongoing(nowMs).filter(({ lastMs }) => lastMs >= machine.sinceMs());
-    if (ongoing.length === 0) return [];
+    const lasting = this.#history.lasting('rejection').filter(({ lastMs }) => lastMs >= machine.sinceMs());
+    if (lasting.length === 0) return [];
     const situation = evidence.situation();
     // A pod that seems idle is a member if it keeps sending gossip.
     const rows = latestByAddress(withIdlePods(situation));
     const ringId = ringIdOf(settings.current);
     const foreignSenders = rejections.foreignPeers(nowMs);
     const isListStale = staleSources(admission.sources(), situation.watchedSinceMs, nowMs).length > 0;
-    return ongoing.flatMap((series) => {
+    return lasting.flatMap((series) => {
       const { address } = series;
       const pod = env.podAt?.(address);
       if (own.has(address) || pod?.isTerminating) return [];
-      const seemsForeign = pod === undefined ? foreignSenders.has(address) : !pod.rings.includes(ringId);
-      const isAllowed = context.admission().admits(address);
-      const known = { row: rows.get(address), isAllowed, isListStale, seemsForeign, isAppAlone: this.#isAlone };
-      return blockedPeerOf(series, known) ?? [];
+      const known = {
+        row: rows.get(address),
+        isAllowed: context.admission().admits(address),
+        isListStale,
+        seemsForeign: pod === undefined ? foreignSenders.has(address) : !pod.rings.includes(ringId),
+        isAppAlone: this.#isAlone,
+        isMissing: this.#isMissing(address, nowMs),
+      };
+      return blockedPeerOf(series, known, nowMs) ?? [];
     });
   }
 }

@@ -1,9 +1,12 @@
 /** Measures how long each expected member has been missing from the app's member table. No I/O. */
+import { type PeerHistory, TRACKED_PEERS_MAX } from '../../core/gossip/history/peer-history.ts';
 import type { Evidence } from '../adoption/readiness/evidence.ts';
-import type { AffectedPeer } from './affected-peer.ts';
+import type { AffectedPeer, Symptoms } from './symptoms.ts';
 
-/** A member that restarts, or a DNS record that is out of date, causes a shorter absence than this. */
-export const ABSENT_AFTER_MS = 60_000;
+/** How long a listed address may lack a member while its app is starting, or after the app has left the ring. */
+export const STARTING_EXEMPT_MS = 5 * 60_000;
+/** The same for a terminating pod. Mimir's chart gives an ingester 20 minutes to flush its data. */
+export const TERMINATING_EXEMPT_MS = 30 * 60_000;
 
 /** What the API server says about the pod at an address. */
 export interface PodPhase {
@@ -11,87 +14,73 @@ export interface PodPhase {
   readonly isTerminating?: boolean;
 }
 
-/** Whether an app should be gossiping at a listed address, because it is neither starting nor terminating. */
-export function isExpectedToGossip({ state, fence }: Evidence, pod: PodPhase | undefined): boolean {
-  if (pod?.isTerminating) return false;
+/** Returns how long a listed address may lack a member before that counts as an absence. */
+export function exemptionMs({ state, fence }: Evidence, pod: PodPhase | undefined): number {
+  if (pod?.isTerminating) return TERMINATING_EXEMPT_MS;
   // A member that has left stays listed until its pod or DNS record is removed.
-  if (state === 'left') return false;
+  if (state === 'left') return STARTING_EXEMPT_MS;
   const hasGossiped = fence?.outcome === 'fence' || (fence?.outcome === 'unknown' && fence.member !== undefined);
-  if (hasGossiped) return true;
-  if (pod !== undefined) return pod.isReady === true;
+  if (hasGossiped) return 0;
   // A pod that is still pulling its images already has an address, and refuses connections to the admin port.
-  return state !== undefined || fence?.outcome !== 'none';
-}
-
-/** If a member is missing again within this time after its return, the two absences form one series. */
-export const BRIEF_RETURN_MS = 15_000;
-
-/** A member's absences, with only brief returns between them. `sinceMs` is when the first one began. */
-interface AbsenceSeries extends AffectedPeer {
-  readonly count: number;
-  /** When the last absence began. */
-  readonly beganMs: number;
-  /** When the last absence ended. Undefined while it lasts. */
-  readonly endedMs: number | undefined;
+  const isStarting = pod === undefined ? state === undefined && fence?.outcome === 'none' : pod.isReady !== true;
+  return isStarting ? STARTING_EXEMPT_MS : 0;
 }
 
 type Member = Pick<Evidence, 'name' | 'address'>;
 
+export interface MissingAddress extends Member {
+  readonly exemptionMs: number;
+}
+
 export class AbsentMembers {
-  #byAddress = new Map<string, AbsenceSeries>();
+  readonly #history: PeerHistory;
+  /** The addresses that counted as absent at the last update. */
+  #absent: ReadonlySet<string> = new Set();
 
-  /** `missing` holds the expected members that are not alive now. */
-  update(missing: readonly Member[], nowMs: number): void {
-    const before = this.#byAddress;
-    this.#byAddress = new Map(
-      missing.map((member) => [member.address, withAbsence(before.get(member.address), member, nowMs)]),
-    );
-    for (const [address, series] of before) {
-      if (this.#byAddress.has(address) || isOver(series, nowMs)) continue;
-      this.#byAddress.set(address, { ...series, endedMs: series.endedMs ?? nowMs });
-    }
+  constructor(history: PeerHistory) {
+    this.#history = history;
   }
 
-  all(): readonly AffectedPeer[] {
-    return [...this.#byAddress.values()]
-      .filter(({ endedMs }) => endedMs === undefined)
-      .map(({ name, address, beganMs }) => ({ name, address, sinceMs: beganMs }));
+  /** Call it every few seconds. */
+  update(missing: readonly MissingAddress[], nowMs: number): void {
+    const tracked = missing.toSorted((a, b) => a.exemptionMs - b.exemptionMs).slice(0, TRACKED_PEERS_MAX);
+    for (const { address, exemptionMs } of tracked)
+      if (exemptionMs > 0) this.#history.fail('exemptAbsence', { address }, nowMs, undefined);
+    const absent = tracked.filter((one) => !this.isExempt(one, nowMs));
+    for (const member of absent) this.#record(member, nowMs);
+    this.#absent = new Set(absent.map(({ address }) => address));
   }
 
-  /** Returns the members that keep going missing, and return only briefly. */
-  recurring(nowMs: number): readonly AffectedPeer[] {
-    return this.#lasting(nowMs)
-      .filter(({ count }) => count > 1)
-      .map(({ name, address, sinceMs }) => ({ name, address, sinceMs }));
+  isExempt({ address, exemptionMs }: MissingAddress, nowMs: number): boolean {
+    return nowMs - (this.#history.get('exemptAbsence', { address })?.firstMs ?? nowMs) < exemptionMs;
   }
 
-  /**
-   * Returns the members whose lasting absence has ended too recently to tell whether they will stay. An absence also
-   * ends if the member is no longer expected, so only those in `alive` count. `sinceMs` is when the member returned.
-   */
-  justReturned(alive: readonly Member[], nowMs: number): readonly AffectedPeer[] {
-    return this.#lasting(nowMs).flatMap(({ name, address, endedMs = nowMs }) => {
-      const member = alive.find((one) => one.address === address && (name === undefined || one.name === name));
-      return member === undefined ? [] : { name: member.name, address, sinceMs: endedMs };
+  /** An absence also ends if the member is no longer expected, so only the members in `alive` have returned. */
+  read(alive: () => readonly Member[], nowMs: number): Pick<Symptoms, 'absent' | 'recurringAbsences' | 'justReturned'> {
+    const lasting = this.#history.lasting('absence');
+    const justReturned = lasting.flatMap(({ address, lastMs, detail: { name } }): AffectedPeer | [] => {
+      const member = alive().find((one) => one.address === address && (name === undefined || one.name === name));
+      const sinceMs = this.#absent.has(address) ? nowMs : lastMs;
+      return member === undefined ? [] : { name: member.name, address, sinceMs };
     });
+    return {
+      absent: this.#history
+        .all('absence')
+        .filter(({ address }) => this.#absent.has(address))
+        .map(({ address, detail }) => ({ name: detail.name, address, sinceMs: detail.beganMs })),
+      recurringAbsences: lasting
+        .filter(({ detail }) => detail.count > 1)
+        .map(({ address, firstMs, detail }) => ({ name: detail.name, address, sinceMs: firstMs })),
+      justReturned,
+    };
   }
 
-  #lasting(nowMs: number): readonly AbsenceSeries[] {
-    return [...this.#byAddress.values()].filter(
-      (series) => !isOver(series, nowMs) && (series.endedMs ?? nowMs) - series.sinceMs >= ABSENT_AFTER_MS,
-    );
+  #record({ name, address }: Member, nowMs: number): void {
+    const last = this.#history.get('absence', { address })?.detail;
+    const isOngoing = last !== undefined && this.#absent.has(address);
+    const isSameMember = last !== undefined && last.name === name;
+    if (!isOngoing && !isSameMember) this.#history.forget('absence', { address });
+    const count = isSameMember ? last.count + (isOngoing ? 0 : 1) : 1;
+    this.#history.fail('absence', { address }, nowMs, { name, beganMs: isOngoing ? last.beganMs : nowMs, count });
   }
-}
-
-/** Returns the series of a member that is missing now. `last` is the previous series at its address. */
-function withAbsence(last: AbsenceSeries | undefined, { name, address }: Member, nowMs: number): AbsenceSeries {
-  const isOngoing = last !== undefined && last.endedMs === undefined;
-  const beganMs = isOngoing ? last.beganMs : nowMs;
-  if (last === undefined || last.name !== name || isOver(last, nowMs))
-    return { name, address, sinceMs: beganMs, count: 1, beganMs, endedMs: undefined };
-  return isOngoing ? last : { ...last, count: last.count + 1, beganMs, endedMs: undefined };
-}
-
-function isOver({ endedMs }: AbsenceSeries, nowMs: number): boolean {
-  return endedMs !== undefined && nowMs - endedMs > BRIEF_RETURN_MS;
 }

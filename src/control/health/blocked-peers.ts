@@ -1,81 +1,28 @@
 /** Finds the peers whose gossip the fence keeps rejecting, and decides which of them may be members. No I/O. */
-import { BoundedTable } from '../../core/gossip/bounded.ts';
-import type { RejectReason } from '../../core/policy/reason.ts';
+import { SERIES_RULES } from '../../core/gossip/history/kinds.ts';
+import type { FailureSeries, PeerHistory } from '../../core/gossip/history/peer-history.ts';
 import type { Rejection } from '../../proxy/contract.ts';
 import type { Evidence } from '../adoption/readiness/evidence.ts';
 import { isAtForeignAddress, ownershipOf } from '../adoption/readiness/ownership.ts';
 import { UNRELATED_REASONS } from '../identity/cut-off.ts';
-import { type AffectedPeer, TRACKED_PEERS_MAX } from './affected-peer.ts';
-
-export const BLOCKED_MS = {
-  /** Rejections must span this long. By then a new pod has its fence, and DNS has dropped a reassigned address. */
-  span: 45_000,
-  /** Rejections that are closer together count as one attempt. */
-  attempt: 5_000,
-  /** The longest pause between two attempts. dskit retries a join at least once a minute. */
-  pause: 75_000,
-} as const;
+import type { BlockedPeer } from './symptoms.ts';
 
 /** With exponential backoff and jitter, as in dskit, a pause can be this many times as long as the previous one. */
 const BACKOFF_FACTOR_MAX = 4;
 
-/** The rejections of one address, without a longer pause than BLOCKED_MS.pause. */
-export interface RejectionSeries {
-  readonly address: string;
-  readonly firstMs: number;
-  lastMs: number;
-  attemptMs: number;
-  attempts: number;
-  longestPauseMs: number;
-  /** The reason for the last rejection. */
-  reason: RejectReason;
-  /** Whether the peer has opened a connection, as it does to join. */
-  hasConnected: boolean;
-  /** Whether our app has sent gossip to the peer. */
-  isDestination: boolean;
-}
-
-export interface BlockedPeer extends AffectedPeer {
-  readonly reason: RejectReason;
-  /** False if the peer may be a member, but could also belong to another ring. */
-  readonly isMember: boolean;
-}
-
-export class BlockedPeers {
-  readonly #byAddress = new BoundedTable<RejectionSeries>(TRACKED_PEERS_MAX);
-
-  /** A flood from addresses that are not `isAllowed` cannot displace the others. */
-  record(rejection: Rejection, isAllowed: boolean): void {
-    if (!blocksGossip(rejection)) return;
-    const { peer, atMs, reason, direction, kind } = rejection;
-    const known = this.#byAddress.get(peer.address);
-    const series =
-      known !== undefined && atMs - known.lastMs <= BLOCKED_MS.pause ? known : newSeries(peer.address, atMs, reason);
-    if (atMs - series.attemptMs >= BLOCKED_MS.attempt) {
-      series.attempts++;
-      series.attemptMs = atMs;
-    }
-    series.longestPauseMs = Math.max(series.longestPauseMs, atMs - series.lastMs);
-    series.lastMs = atMs;
-    series.reason = reason;
-    series.hasConnected ||= direction === 'inbound' && kind === 'stream';
-    series.isDestination ||= direction === 'outbound';
-    this.#byAddress.put(peer.address, series, isAllowed);
-  }
-
-  /** Returns the series that have lasted long enough and have not ended. One ends once the next attempt is overdue. */
-  ongoing(nowMs: number): readonly RejectionSeries[] {
-    this.#byAddress.prune(({ lastMs }) => nowMs - lastMs > BLOCKED_MS.pause);
-    return this.#byAddress.values().filter(({ firstMs, lastMs, longestPauseMs }) => {
-      const overdueMs = BACKOFF_FACTOR_MAX * Math.max(longestPauseMs, BLOCKED_MS.attempt);
-      return lastMs - firstMs >= BLOCKED_MS.span && nowMs - lastMs <= overdueMs;
-    });
-  }
-}
-
-function newSeries(address: string, atMs: number, reason: RejectReason): RejectionSeries {
-  const times = { firstMs: atMs, lastMs: atMs, attemptMs: atMs, longestPauseMs: 0 };
-  return { address, ...times, attempts: 1, reason, hasConnected: false, isDestination: false };
+/** A flood from addresses that are not `isAllowed` cannot displace the others. */
+export function recordRejection(history: PeerHistory, rejection: Rejection, isAllowed: boolean): void {
+  if (!blocksGossip(rejection)) return;
+  const { atMs, reason, direction, kind } = rejection;
+  const peer = { address: rejection.peer.address };
+  const last = history.get('rejection', peer);
+  const detail = {
+    reason,
+    longestPauseMs: last === undefined ? 0 : Math.max(last.detail.longestPauseMs, atMs - last.lastMs),
+    hasConnected: last?.detail.hasConnected === true || (direction === 'inbound' && kind === 'stream'),
+    isDestination: last?.detail.isDestination === true || direction === 'outbound',
+  };
+  history.fail('rejection', peer, atMs, detail, isAllowed);
 }
 
 function blocksGossip({ wouldRejectAt, reason, direction, transport, kind }: Rejection): boolean {
@@ -96,16 +43,24 @@ export interface AddressKnowledge {
   readonly seemsForeign: boolean;
   /** Whether our app knows no other alive member. */
   readonly isAppAlone: boolean;
+  /** Whether an app should gossip at the address, but no member is alive there. */
+  readonly isMissing: boolean;
 }
 
-/** Returns undefined if the rejections are right, or if the peer has joined since. */
+/** Returns undefined if the rejections are right, if they have ended, or if the peer has joined since. */
 export function blockedPeerOf(
-  { address, firstMs, lastMs, attempts, reason, hasConnected, isDestination }: RejectionSeries,
-  { row, isAllowed, isListStale, seemsForeign, isAppAlone }: AddressKnowledge,
+  { address, firstMs, lastMs, count, detail }: FailureSeries<'rejection'>,
+  { row, isAllowed, isListStale, seemsForeign, isAppAlone, isMissing }: AddressKnowledge,
+  nowMs: number,
 ): BlockedPeer | undefined {
+  const { reason, longestPauseMs, hasConnected, isDestination } = detail;
+  const isOverdue =
+    nowMs - lastMs > BACKOFF_FACTOR_MAX * Math.max(longestPauseMs, SERIES_RULES.rejection.attemptMs ?? 0);
+  // A member that has stopped trying to join is still kept out.
+  if (isOverdue && !isMissing) return undefined;
   const isAlive = row?.state === 'alive';
   // Two unrelated incidents can hit a member that is otherwise well.
-  if (isAlive && (attempts < 3 || (row.changedMs ?? 0) > lastMs)) return undefined;
+  if (isAlive && (count < 3 || (row.changedMs ?? 0) > lastMs)) return undefined;
   const peer = { name: row?.name, address, sinceMs: firstMs, reason };
   const isForeign = seemsForeign || (row !== undefined && isAtForeignAddress(row));
   // Either the member has the wrong cluster label, or the list of members is wrong.

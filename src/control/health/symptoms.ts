@@ -1,19 +1,68 @@
-import type { AffectedPeer } from './affected-peer.ts';
-import type { BlockedPeer } from './blocked-peers.ts';
-import type { FailingPeer } from './failed-exchanges.ts';
-import type { FailedJoin } from './failed-joins.ts';
+import type { Tuple } from '../../core/gossip/gossip.ts';
+import type { ExchangeResult } from '../../core/gossip/history/kinds.ts';
+import type { PeerError } from '../../core/gossip/peer-errors.ts';
+import type { RejectReason } from '../../core/policy/reason.ts';
+
+/** A peer that shows a symptom. Symptoms are only reported, and feed no decision. */
+export interface AffectedPeer {
+  /** The member's name, not escaped. Undefined if no member is known at the address. */
+  readonly name: string | undefined;
+  readonly address: string;
+  readonly sinceMs: number;
+}
+
+export type AffectedMember = AffectedPeer & Tuple;
+
+/** How the app's last connection to a peer ended. `completed` means that the response had no member table. */
+export interface FailedConnection {
+  readonly result: ExchangeResult | 'unreachable';
+  /** Why the connection could not be established. Not escaped. */
+  readonly cause?: string | undefined;
+  /** Why the app's own fence rejected the connection. */
+  readonly reason?: RejectReason | undefined;
+  readonly peerError?: PeerError | undefined;
+}
+
+export interface FlappingMember extends AffectedMember {
+  /** How many suspicions the member has refuted, and the time of the last one. */
+  readonly count: number;
+  readonly lastMs: number;
+  /** Empty if the suspicions were seen only in member tables. */
+  readonly accusers: readonly string[];
+  /**
+   * Whether an accuser is not among the members that this fence knows. A fence removes another ring's members from
+   * gossip, but their accusations can still arrive through a member whose fence is at `observe`.
+   */
+  readonly hasUnknownAccuser: boolean;
+}
+
+export interface BlockedPeer extends AffectedPeer {
+  readonly reason: RejectReason;
+  /** False if the peer may be a member, but could also belong to another ring. */
+  readonly isMember: boolean;
+}
 
 /** The symptoms that one fence sees. Except for `absent`, they are listed only once they have lasted. */
 export interface Symptoms {
   readonly absent: readonly AffectedPeer[];
+  /** The members that keep going missing, and return only briefly. */
   readonly recurringAbsences: readonly AffectedPeer[];
   /** The members that are alive again after a lasting absence, but may not stay. */
   readonly justReturned: readonly AffectedPeer[];
+  /** The members that gossip reports to the app as alive, but that the app's own table keeps lacking. */
+  readonly refused: readonly AffectedMember[];
+  /** The members that keep being suspected, and keep refuting that. */
+  readonly flapping: readonly FlappingMember[];
   /** The running members that the app keeps suspecting. */
-  readonly wronglySuspected: readonly AffectedPeer[];
-  readonly failingPeers: readonly FailingPeer[];
-  readonly failedJoins: readonly FailedJoin[];
+  readonly wronglySuspected: readonly AffectedMember[];
+  /** The running members that do not accept the app's connections. */
+  readonly unreachable: readonly (AffectedMember & FailedConnection)[];
+  /** The running members with which the app's established connections keep failing. */
+  readonly failingPeers: readonly (AffectedPeer & FailedConnection)[];
+  readonly failedJoins: readonly (AffectedPeer & FailedConnection)[];
   /** The live members to which the app keeps retrying its pings over TCP. */
   readonly retriedPings: readonly AffectedPeer[];
+  /** The members that answer pings over TCP, but from which no UDP datagram arrives. */
+  readonly withoutDatagrams: readonly AffectedMember[];
   readonly blocked: readonly BlockedPeer[];
 }

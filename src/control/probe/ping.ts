@@ -445,7 +445,8 @@ function pingStream(
 ): Promise<PingResult> {
   const { clock, frames } = options;
   return new Promise((resolve) => {
-    const socket = sendToMember(options, target, frames.stream({ seqNo, node: target.name ?? '' }));
+    const ping = frames.stream({ seqNo, node: target.name ?? '', paddingBytes: target.paddedBytes });
+    const socket = sendToMember(options, target, ping);
     let settled = false;
     let isThere = false;
     const settle = (result: PingResult) => {

@@ -37,7 +37,7 @@ export interface ProbeTarget extends Partial<Pick<Candidate, 'known' | 'isDue'>>
    * not its turn, but then only over UDP, because only UDP responses carry a label.
    */
   readonly needsProof?: boolean;
-  /** The size of an extra, padded UDP ping, which tests whether fragments arrive. */
+  /** Pads the ping, to test whether large packets arrive. The prober sends such a ping as an extra UDP ping. */
   readonly paddedBytes?: number | undefined;
 }
 
@@ -251,9 +251,10 @@ export function createProber({
     if (pings === undefined) return;
     const { packet } = pings;
     const stream = pings.stream.bind(pings);
+    const unpadded = { ...target, paddedBytes: undefined };
     await Promise.all([
-      packet === undefined ? undefined : ask({ ...target, paddedBytes: undefined }, 'packet', packet),
-      ask(target, 'stream', stream),
+      packet === undefined ? undefined : ask(unpadded, 'packet', packet),
+      ask(unpadded, 'stream', stream),
     ]);
     const entry = entries.get(keyOf(target.address, target.port));
     if (entry === undefined) return;

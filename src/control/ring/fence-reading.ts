@@ -110,6 +110,7 @@ export function readFence(fence: FenceState, nowMs: number): FenceReading {
   const { machine, evidence } = fence.adoption;
   const situation = evidence.situation();
   const next = nextStage(fence);
+  const symptoms = fence.symptoms.read();
   const { sends, takes } = fence.labelModes;
   // Most rings adopt the cluster label that their apps use, but only some seconds after startup. Until then, the app's
   // label may differ from the fence's label. So report a mismatch only after WARM_UP_MS.
@@ -149,8 +150,8 @@ export function readFence(fence: FenceState, nowMs: number): FenceReading {
     cutOffs: fence.adoption.cutOffs(),
     lastCutOffMs: fence.adoption.lastCutOffMs(),
     lastLabelLossMs: evidence.lastLabelLossMs(),
-    healthProblems: healthProblemsOf(fence, nowMs),
-    symptoms: fence.symptoms.read(),
+    healthProblems: healthProblemsOf(fence, symptoms, nowMs),
+    symptoms,
     sources: fence.adoption.admission.sources(),
     alarms: mergeAlarmsOf(fence, nowMs),
     warnings: mergeWarningsOf(fence, nowMs),

@@ -1,21 +1,19 @@
 /**
  * Collects the ring problems that one fence can see, but that neither foreign members nor fences cause. Examples are
- * dead hash ring instances, lost datagrams, wrong advertised addresses, and other protocols on the gossip port.
+ * dead hash ring instances, wrong advertised addresses, and other protocols on the gossip port.
  */
 
 import { wallAheadMs } from '../../base/process/clock.ts';
 import { groups } from '../../base/process/group-by.ts';
-import type { Tuple } from '../../core/gossip/gossip.ts';
 import { instanceIds } from '../../core/gossip/gossip.ts';
 import { hashRingRows } from '../../core/gossip/hash-ring-table.ts';
 import { isAliveOrSuspect } from '../../core/gossip/members.ts';
-import type { FlappingMember } from '../../core/gossip/suspicions.ts';
 import { keysWithHeartbeats, unusedKeys } from '../../core/gossip/unused-keys.ts';
 import { isHostLocal, type WrongAddress } from '../../core/gossip/wrong-addresses.ts';
 import { isWithinWindow, knowsMembers } from '../adoption/readiness/situation.ts';
 import type { FenceState } from '../fence/state.ts';
 import { type MissedPort, missedPortsOf } from '../fence/unfenced-ports.ts';
-import type { UnreachableMember } from '../identity/unreachable-members.ts';
+import type { Symptoms } from '../health/symptoms.ts';
 import { REJECTION_ROWS_MAX } from '../telemetry/recent-rejections.ts';
 import { isStale, type ListedHashRing, type ListedInstance, withoutMember } from './orphans.ts';
 
@@ -75,31 +73,21 @@ export interface HealthProblems {
    * the addresses of the other isolated apps that DNS or the API server lists.
    */
   readonly unmet: readonly string[];
-  /** The members from which TCP connections arrive, but no UDP packets. */
-  readonly withoutDatagrams: readonly Tuple[];
   readonly missedPorts: readonly MissedPort[];
   readonly wrongAddresses: readonly WrongAddress[];
-  readonly unreachable: readonly UnreachableMember[];
-  readonly flapping: readonly FlappingMember[];
   readonly otherProtocol: string | undefined;
 }
 
-export function healthProblemsOf(fence: FenceState, nowMs: number): HealthProblems {
+export function healthProblemsOf(fence: FenceState, { withoutDatagrams }: Symptoms, nowMs: number): HealthProblems {
   const { gossip } = fence.inspection;
-  const lost = new Set(gossip?.lostDatagrams.all(nowMs));
+  const lost = new Set(withoutDatagrams.map(({ address }) => address));
   const alive = lost.size === 0 ? [] : fence.adoption.evidence.evidence().filter(({ state }) => state === 'alive');
-  const withoutDatagrams = alive.flatMap(({ name = '', address, port }) =>
-    lost.has(address) ? { name, address, port } : [],
-  );
   const wrong = gossip?.wrongAddresses.all(nowMs) ?? [];
-  const lacksAcks = alive.length > 0 && withoutDatagrams.length === alive.length;
+  const lacksAcks = alive.length > 0 && alive.every(({ address }) => lost.has(address));
   return {
     unmet: fence.adoption.loneApp.unmet(),
-    withoutDatagrams,
     missedPorts: missedPortsOf(fence),
     wrongAddresses: [...ownWrongAddress(fence, wrong, lacksAcks), ...wrong],
-    unreachable: fence.adoption.unreachable(),
-    flapping: gossip?.suspicions.flapping(nowMs) ?? [],
     otherProtocol: otherProtocolOf(fence),
   };
 }

@@ -11,7 +11,6 @@ import { type AddressRules, trackAddressRules } from './address-rules.ts';
 import { AdvertisedPort } from './advertised-port.ts';
 import { type AppLabel, appLabelAfter } from './app-label.ts';
 import type { AppStateSize } from './app-state-size.ts';
-import { AppSuspicions } from './app-suspicions.ts';
 import { BoundedTable } from './bounded.ts';
 import { formerAmong } from './former-members.ts';
 import {
@@ -25,9 +24,10 @@ import {
   type Tuple,
   tupleOf,
 } from './gossip.ts';
+import { GossipFailures } from './history/gossip-failures.ts';
+import { PeerHistory } from './history/peer-history.ts';
 import { IndirectJoins } from './indirect-joins.ts';
 import { Instances, type KvInstance, type KvKey } from './instances.ts';
-import { LostDatagrams } from './lost-datagrams.ts';
 import {
   type GossipSigns,
   type IsLocal,
@@ -63,11 +63,9 @@ import { MissedRefutations } from './missed-refutations.ts';
 import { type Contact, contactOf, OpenJoins } from './open-joins.ts';
 import { type IsUnfenced, OtherPorts } from './other-ports.ts';
 import type { GossipedPartitionRing } from './partition-rings.ts';
-import { PeerRejections } from './peer-rejections.ts';
-import { PingRetries } from './ping-retries.ts';
+import { PeerErrors } from './peer-errors.ts';
 import { SecondAddresses } from './second-addresses.ts';
 import { ANY_PORT, SenderTable } from './senders.ts';
-import { Suspicions } from './suspicions.ts';
 import { WrongAddresses } from './wrong-addresses.ts';
 
 export interface GossipViewOptions {
@@ -161,7 +159,7 @@ export interface PushPullHeader {
 
 /** A member table that was read completely. */
 export interface ReadTable {
-  readonly header: Pick<PushPullHeader, 'join'>;
+  readonly header: Pick<PushPullHeader, 'join'> & Partial<Pick<PushPullHeader, 'nodes'>>;
   /** The names of the members, up to TABLE_NAMES_MAX (read-gossip.ts). */
   readonly names: readonly string[];
   /** Whether any listed member has the address of the peer at the other end of the stream. */
@@ -185,6 +183,7 @@ export class GossipView {
   readonly #merge: MergeWatch;
   readonly #instances: Instances;
   readonly #otherPorts: OtherPorts;
+  readonly #failures: GossipFailures;
   readonly #secondAddresses: SecondAddresses;
   readonly #unconfirmed = new UnconfirmedPods(() => this.#inApp());
   readonly #quarantineRules: (nowMs: number) => QuarantineRules;
@@ -215,12 +214,9 @@ export class GossipView {
   readonly openJoins = new OpenJoins();
   /** The joins that went through an address that belongs to no member. */
   readonly indirectJoins: IndirectJoins;
-  readonly lostDatagrams: LostDatagrams;
-  readonly pingRetries: PingRetries;
-  readonly peerRejections = new PeerRejections();
+  readonly history = new PeerHistory();
+  readonly peerErrors = new PeerErrors();
   readonly wrongAddresses: WrongAddresses;
-  readonly suspicions: Suspicions;
-  readonly appSuspicions: AppSuspicions;
   readonly missedRefutations = new MissedRefutations();
   /**
    * The last time that a peer sent us gossip of our own ring, or 0 if never. Gossip counts even if the fence could not
@@ -294,11 +290,8 @@ export class GossipView {
     this.advertisedPort = options.isAppPort && new AdvertisedPort(isLocal, options.isAppPort);
     this.#secondAddresses = new SecondAddresses(members, limits.members);
     this.indirectJoins = new IndirectJoins(members);
-    this.lostDatagrams = new LostDatagrams(limits.members);
-    this.pingRetries = new PingRetries(limits.members);
+    this.#failures = new GossipFailures(this.history, members);
     this.wrongAddresses = new WrongAddresses(members, isLocal, limits.members);
-    this.suspicions = new Suspicions(members, limits.members);
-    this.appSuspicions = new AppSuspicions(members);
     this.#addressRules = trackAddressRules(members, foreign, merge, () => this.#identity);
     const { quarantineScope = () => ({ byGossip: true, pods: NO_OTHER_PODS }) } = options;
     const scope = (nowMs: number): QuarantineScope => {
@@ -333,7 +326,7 @@ export class GossipView {
     this.foreignMembers.frame(source);
     this.openJoins.frame(source);
     this.advertisedPort?.frame(source);
-    this.lostDatagrams.frame(source);
+    this.#failures.frame(source);
     if (isFromPeer(source) && isOwnGossip(source)) this.#heardMs = source.atMs;
     this.#appLabel = appLabelAfter(this.#appLabel, source);
     if (source.atMs - this.#prunedMs >= PRUNE_EVERY_MS) this.#prune(source.atMs);
@@ -345,17 +338,13 @@ export class GossipView {
       this.#noteOtherPod(source, { name: message.Node, ...source.peer });
     }
     if (message.type === 'ping' || message.type === 'indirectPing') this.#secondAddresses.ping(source, message);
-    if (message.type === 'err') this.peerRejections.record(source, message.Error);
+    if (message.type === 'err') this.peerErrors.record(source, message.Error);
     const isOwn = isOwnGossip(source);
     if (!isOwn && !isForeignGossip(source)) return;
     if (message.type === 'alive') this.foreignMembers.alive(source, tupleOf(message.Node, message), 'alive');
     if (!isOwn) return;
     const byApp = !isFromPeer(source);
-    if (message.type === 'ping' && byApp) {
-      this.#members.app.show(message.SourceNode);
-      this.lostDatagrams.pinged(source);
-      this.pingRetries.pinged(source);
-    }
+    if (message.type === 'ping' && byApp) this.#members.app.show(message.SourceNode);
     if (message.type === 'ping') this.wrongAddresses.ping(source, message);
     if (message.type === 'ping' && this.#members.get(message.SourceNode)?.address === addressText(message.SourceAddr))
       this.#pingsByName.put(message.SourceNode, source.atMs, false);
@@ -365,12 +354,7 @@ export class GossipView {
     if (message.type === 'alive') this.#unconfirmed.note(tupleOf(message.Node, message), source.atMs, byApp);
     if (set !== undefined && fateOfMessage(message, set) !== 'pass') return;
     const said = { atMs: source.atMs, byApp };
-    if (message.type === 'suspect' || message.type === 'dead') {
-      const { Node: name, Incarnation: incarnation, From: accuser } = message;
-      this.suspicions.record({ name, incarnation, accuser, atMs: source.atMs });
-    }
-    if (message.type === 'suspect' && byApp && message.From === this.app())
-      this.appSuspicions.record(message.Node, message.Incarnation, source.atMs);
+    this.#failures.message(source, message);
     if (message.type === 'suspect' && !byApp && this.#members.isApp(message.Node))
       this.missedRefutations.record(source.peer.address, message.Node, message.Incarnation, source.atMs);
     if (message.type === 'alive') this.#members.alive(said, message);
@@ -398,16 +382,18 @@ export class GossipView {
     if (node.State === NODE_STATE.alive) this.#unconfirmed.note(tupleOf(node.Name, node), source.atMs, byApp);
     if (set !== undefined && fateOfRow(node, set, byApp || this.#reportsLeave(node)) !== 'pass') return;
     if (node.State === NODE_STATE.suspect || node.State === NODE_STATE.dead)
-      this.suspicions.record({ name: node.Name, incarnation: node.Incarnation, accuser: undefined, atMs: source.atMs });
+      this.#failures.accusation({ Node: node.Name, Incarnation: node.Incarnation }, source.atMs);
     this.#members.row({ atMs: source.atMs, byApp }, node);
   }
 
   /** Called after the last row of a push/pull. */
-  tableRead(source: FrameSource, { header: { join }, names, listsPeer = false }: ReadTable): void {
+  tableRead(source: FrameSource, { header: { join, nodes }, names, listsPeer = false }: ReadTable): void {
     this.openJoins.tableRead(source);
     if (isOwnGossip(source)) this.indirectJoins.table(source, join, names, listsPeer);
     if (isOwnGossip(source) && isFromPeer(source)) this.#secondAddresses.table(source, names, listsPeer);
     if (isOwnGossip(source)) this.wrongAddresses.table(source, names);
+    if (isOwnGossip(source) && !isFromPeer(source) && names.length === nodes)
+      this.#failures.appTable(names, source.atMs);
     // The push/pull that starts a join lists little more than the joining member, so it does not count as a complete
     // table of the ring.
     if (!isOwnGossip(source) || (join && !source.answer)) return;
@@ -436,7 +422,9 @@ export class GossipView {
     };
     this.#merge.ownTable(atMs);
     for (const row of rows) this.node(source, row);
-    this.#members.keepOnly(new Set(rows.map(({ Name }) => Name)), atMs);
+    const names = rows.map(({ Name }) => Name);
+    this.#members.keepOnly(new Set(names), atMs);
+    this.#failures.appTable(names, atMs);
     this.#tableMs = atMs;
   }
 

@@ -209,6 +209,8 @@ export interface FencePing {
    * address responds.
    */
   readonly node: string;
+  /** The size of another unknown field, up to 65,535. By default there is none. */
+  readonly paddingBytes?: number | undefined;
 }
 
 /**
@@ -217,11 +219,19 @@ export interface FencePing {
  * fence sees the field, and so does not mistake the ping's label for the one that the sender's app uses. The ping
  * specifies no source, so the response goes to the sending socket. Throws a RangeError if `seqNo` is not a u32.
  */
-export function encodeFencePing({ seqNo, node }: FencePing): Uint8Array {
+export function encodeFencePing({ seqNo, node, paddingBytes }: FencePing): Uint8Array {
   const source = { SourceAddr: new Uint8Array(0), SourcePort: 0, SourceNode: '' };
   const ping = encodeMessage({ type: 'ping', SeqNo: seqNo, Node: node, ...source });
-  ping[1] = (ping[1] as number) + 1;
-  return Buffer.concat([ping.subarray(0, FENCE_MARK_AT), FENCE_MARK, ping.subarray(FENCE_MARK_AT)]);
+  const fields = paddingBytes === undefined ? [FENCE_MARK] : [FENCE_MARK, paddingField(paddingBytes)];
+  ping[1] = (ping[1] as number) + fields.length;
+  return Buffer.concat([ping.subarray(0, FENCE_MARK_AT), ...fields, ping.subarray(FENCE_MARK_AT)]);
+}
+
+/** Returns the msgpack entry `Padding`, with a string of `length` zero bytes. */
+function paddingField(length: number): Buffer {
+  const head = Buffer.from('\xa7Padding\xda\0\0', 'latin1');
+  head.writeUInt16BE(length, head.length - 2);
+  return Buffer.concat([head, Buffer.alloc(length)]);
 }
 
 /**

@@ -200,7 +200,8 @@ export class ExchangeRecord {
     const { address, port } = this.#stream.peer;
     this.outcome = new OutcomeWatch(context.now, (result) => {
       // A dial that fails or times out is reported separately.
-      if (this.#connected || result === 'rejected') context.onExchange?.({ peer: { address, port }, result });
+      if (this.#connected || result === 'rejected')
+        context.onExchange?.({ peer: { address, port }, result, bytes: this.#bytes });
     });
     if (verdict === 'reject' && reason !== undefined) this.outcome.rejected(reason);
   }

@@ -595,7 +595,7 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
     else {
       const { address, port } = this.#pod ?? this.#stream.peer;
       this.#record.noteHandshake(false);
-      context.onFailedDial?.({ peer: { address, port }, startedMs: this.#dialledMs, cause: why });
+      context.onFailedDial?.({ peer: { address, port }, cause: why });
     }
     reset(this.#socket);
   }

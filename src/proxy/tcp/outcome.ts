@@ -2,8 +2,9 @@
  * Determines whether a connection that the app opened to a peer has completed, for the health reports. It uses only the
  * order and timing of socket events, so it also works for gossip that the fence cannot read.
  */
+
+import type { ExchangeResult } from '../../core/gossip/history/kinds.ts';
 import type { RejectReason } from '../../core/policy/reason.ts';
-import type { ExchangeResult } from '../contract.ts';
 
 /**
  * An app closes a connection as soon as it has sent a one-way message or has read a response. If it closes after a

@@ -294,11 +294,10 @@ export class AlertmanagerPackets implements Connection {
     const { context, settings, health } = this.#parts;
     const inbound = this.#stream.direction === 'inbound';
     const { address, port } = this.#stream.peer;
-    const startedMs = context.now();
     const unreachable = (why: string): void => {
       context.counters.dropped(inbound ? 'app_unreachable' : 'peer_unreachable');
       if (inbound) health.failed(why);
-      else context.onFailedDial?.({ peer: { address, port }, startedMs, cause: why });
+      else context.onFailedDial?.({ peer: { address, port }, cause: why });
     };
     let upstream: Socket;
     try {

@@ -47,8 +47,8 @@ export function healthFindings(reading: RingReading): (Finding | false)[] {
  * fences are meant to drop our packets, so the members in `foreign` are skipped.
  */
 function blockedUdp(reading: RingReading, foreign: ReadonlySet<string>): Finding | false {
-  const affected = ({ healthProblems }: RingReading['lowest']) =>
-    healthProblems.withoutDatagrams.filter(({ name }) => !foreign.has(name));
+  const affected = ({ symptoms }: RingReading['lowest']) =>
+    symptoms.withoutDatagrams.filter(({ name }) => !foreign.has(name));
   const fences = reading.fences.filter((fence) => fence.isAppUp !== false && affected(fence).length > 0);
   if (fences.length === 0) return false;
   const members = fences.flatMap(affected);

@@ -1,7 +1,8 @@
 /** The findings about members that are running, but are unreachable or repeatedly suspected by memberlist. */
 import { wallTime } from '../../base/process/clock.ts';
 import { groups } from '../../base/process/group-by.ts';
-import { type FlappingMember, REPEATED_SUSPICIONS } from '../../core/gossip/suspicions.ts';
+import type { FlappingMember, Symptoms } from '../../control/health/symptoms.ts';
+import { SERIES_RULES } from '../../core/gossip/history/kinds.ts';
 import type { RejectReason } from '../../core/policy/reason.ts';
 import { formatEndpoint } from '../../core/protocol/address.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
@@ -23,7 +24,7 @@ export function reachabilityFindings(reading: RingReading, explained: ReadonlySe
   const unreachable = unreachableMembers(reading).filter(({ name }) => !skipped.has(name));
   // A member that receives nothing misses the acks to its own pings, so it also suspects healthy members.
   const causes = new Set([...explained, ...unreachable.map(({ name }) => name)]);
-  const reported = fences.flatMap(({ healthProblems }) => healthProblems.flapping);
+  const reported = fences.flatMap(({ symptoms }) => symptoms.flapping);
   const flapping = withoutFenceCause(reading, withoutMergeCause(reading, reported))
     .filter(({ name }) => !skipped.has(name) && !causes.has(name))
     .filter(({ accusers }) => causes.size === 0 || (accusers.length > 0 && !accusers.some((one) => causes.has(one))));
@@ -64,17 +65,17 @@ function withoutFenceCause({ fences, members }: RingReading, reports: readonly F
     rejectedMs,
     ...fences.flatMap((fence) => [fence.stageSinceMs, fence.lastCutOffMs, fence.lastLabelLossMs]),
   );
-  return reports.filter(({ lastMs }) => lastMs - causedMs >= REPEATED_SUSPICIONS.spanMs);
+  return reports.filter(({ lastMs }) => lastMs - causedMs >= SERIES_RULES.suspicion.spanMs);
 }
 
-type Unreachable = RingReading['lowest']['healthProblems']['unreachable'][number] & { readonly from: string };
+type Unreachable = Symptoms['unreachable'][number] & { readonly from: string };
 
 /** Returns one entry for each pair of a running app and a member that the app cannot connect to. */
 export function unreachableMembers({ fences }: RingReading): Unreachable[] {
   return fences
     .filter(({ isAppUp }) => isAppUp !== false)
-    .flatMap(({ healthProblems, app, config }) =>
-      healthProblems.unreachable.map((member) => ({ ...member, from: app ?? config.name })),
+    .flatMap(({ symptoms, app, config }) =>
+      symptoms.unreachable.map((member) => ({ ...member, from: app ?? config.name })),
     );
 }
 

@@ -106,12 +106,12 @@ const DOUBTS = [
 ];
 
 /** The facts about a signal that no other finding explains. `seen` is the signal's text. */
-type Unexplained = InRing<{ seen: string; since: string; who: Names }>;
+type Unexplained = InRing<{ seen: string; since: string; who: Names; advice?: string | undefined }>;
 
 function unexplained(head: (ring: string) => string, short: string) {
-  return ({ ring, seen, since }: Unexplained, remedy: string): Headline => ({
+  return ({ ring, seen, since, advice }: Unexplained, remedy: string): Headline => ({
     head: head(ring),
-    text: `${seen} This began at ${since}. ${remedy}`,
+    text: `${seen} This began at ${since}. ${advice ?? remedy}`,
     short,
   });
 }

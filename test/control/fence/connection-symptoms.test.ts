@@ -1,8 +1,8 @@
 /** Which failed connections and rejections a running fence reports as symptoms. */
 import t, { type Test } from 'tap';
 import type { FenceEnv } from '../../../src/control/fence/parts.ts';
-import type { ExchangeResult } from '../../../src/proxy/contract.ts';
-import { appFrame, frame, row } from '../../core/gossip/frames.ts';
+import type { ExchangeResult } from '../../../src/core/gossip/history/kinds.ts';
+import { appFrame, frame, ping, row } from '../../core/gossip/frames.ts';
 import { APP, pushPull } from '../../core/gossip/joins.ts';
 import { matches } from '../../matches.ts';
 import { rejection } from '../telemetry/helpers.ts';
@@ -29,7 +29,8 @@ async function startRing(t: Test, env: Partial<FenceEnv> = {}, settings: object 
     pod.app.meet(peer);
     pod.showAppTable(fence);
   };
-  const exchange = (result: ExchangeResult, peer = PEER) => fence.context.onExchange?.({ peer, result });
+  const exchange = (result: ExchangeResult, peer = PEER, bytes = 1_000) =>
+    fence.context.onExchange?.({ peer, result, bytes });
   return { pod, fence, after, join, exchange };
 }
 
@@ -85,6 +86,17 @@ t.test('connections that keep failing with a member are reported, unless its pod
   }
 });
 
+t.test('a completed push/pull clears failed ones, but a completed ping does not', async (t) => {
+  const { after, join, exchange } = await startRing(t);
+  join();
+  await after(5);
+  await after(60, () => exchange('reset'));
+  exchange('completed', PEER, 150);
+  t.equal((await after(5)).failingPeers.length, 1);
+  exchange('completed');
+  t.equal((await after(5)).failingPeers.length, 0);
+});
+
 t.test('a listed member is absent only if its pod is ready and the app is up', async (t) => {
   for (const [change, isAppListening, count] of [
     [{}, true, 1],
@@ -102,7 +114,7 @@ t.test('pings that keep being retried over TCP are reported for members only', a
   join();
   const { retriedPings } = await after(60, () => {
     for (const peer of [PEER, { ...PEER, address: '10.0.0.3' }])
-      gossipOf(fence).pingRetries.pinged(appFrame({ kind: 'stream', peer, atMs: pod.clock.now() }));
+      gossipOf(fence).message(appFrame({ kind: 'stream', peer, atMs: pod.clock.now() }), ping('', pod.app.name));
   });
   matches(t, retriedPings, [{ name: 'b-2', address: PEER.address }]);
 });
@@ -136,11 +148,11 @@ t.test("a running member that cannot be dialled is unreachable, unless its pod's
     join();
     pod.network.members.delete(PEER.address);
     if (!hasFence) pod.network.fences.delete(PEER.address);
-    fence.context.onFailedDial?.({ peer: PEER, startedMs: pod.clock.now(), cause: 'ECONNREFUSED' });
+    fence.context.onFailedDial?.({ peer: PEER, cause: 'ECONNREFUSED' });
     for (let seconds = 0; seconds < 45; seconds += 5) {
       await pod.pass(5_000);
       gossipOf(fence).frame(frame({ peer: PEER, atMs: pod.clock.now() }), undefined);
     }
-    t.equal(fence.adoption.unreachable().length, count, `fence: ${hasFence}`);
+    t.equal(fence.symptoms.read().unreachable.length, count, `fence: ${hasFence}`);
   }
 });

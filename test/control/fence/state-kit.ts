@@ -26,7 +26,6 @@ export interface StateChange {
     readonly evidence?: Partial<AdoptionEvidence>;
     readonly rejoin?: Adoption['rejoin'];
     readonly missing?: Adoption['missing'];
-    readonly unreachable?: Adoption['unreachable'];
     readonly loneApp?: Adoption['loneApp'];
     readonly unusedPort?: Adoption['unusedPort'];
     readonly own?: Adoption['own'];
@@ -67,7 +66,6 @@ export function changed(fence: FenceState, change: StateChange): FenceState {
       rejoin: change.adoption?.rejoin ?? fence.adoption.rejoin,
       recheckFences: fence.adoption.recheckFences,
       missing: change.adoption?.missing ?? fence.adoption.missing,
-      unreachable: change.adoption?.unreachable ?? fence.adoption.unreachable,
       lastCutOffMs: fence.adoption.lastCutOffMs,
       loneApp: change.adoption?.loneApp ?? fence.adoption.loneApp,
       unusedPort: change.adoption?.unusedPort ?? fence.adoption.unusedPort,
@@ -145,7 +143,6 @@ export function fenceState(change: StateChange = {}): { readonly fence: FenceSta
         wasRecentlyListed: () => false,
       },
       missing: () => [],
-      unreachable: () => [],
       lastCutOffMs: () => 0,
       loneApp: { isIsolated: () => false, unmet: () => [] },
       unusedPort: {
@@ -177,6 +174,10 @@ export function fenceState(change: StateChange = {}): { readonly fence: FenceSta
     symptoms: {
       read: () => ({
         absent: [],
+        refused: [],
+        flapping: [],
+        unreachable: [],
+        withoutDatagrams: [],
         failingPeers: [],
         failedJoins: [],
         retriedPings: [],

@@ -163,7 +163,7 @@ t.test('rejections and failed connections are logged, and become symptoms if the
     fence.context.onRejection(
       rejection({ atMs, address: PEER, text: '', labelState: 'none', reason: 'label_missing' }),
     );
-    fence.context.onFailedDial?.({ peer: { address: PEER, port: GOSSIP_PORT }, startedMs: atMs, cause: 'ETIMEDOUT' });
+    fence.context.onFailedDial?.({ peer: { address: PEER, port: GOSSIP_PORT }, cause: 'ETIMEDOUT' });
     await pod.pass(5_000);
   }
   t.strictSame(pod.lines.slice(1, 3), ['rejection label_missing', 'fault dial_failed']);

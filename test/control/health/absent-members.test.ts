@@ -1,61 +1,88 @@
 import t from 'tap';
-import { AbsentMembers, isExpectedToGossip } from '../../../src/control/health/absent-members.ts';
+import {
+  AbsentMembers,
+  exemptionMs,
+  type MissingAddress,
+  STARTING_EXEMPT_MS,
+  TERMINATING_EXEMPT_MS,
+} from '../../../src/control/health/absent-members.ts';
+import { PeerHistory } from '../../../src/core/gossip/history/peer-history.ts';
 import { row } from '../adoption/readiness/evidence-rows.ts';
 
-t.test('starting and terminating members are not expected', async (t) => {
+const A = { name: 'a', address: '10.0.0.1' };
+const B = { name: 'b', address: '10.0.0.2' };
+
+/** Each step gives a number of seconds, and the members that are missing during that time. */
+function symptomsAfter(steps: readonly (readonly [number, ...(typeof A & Partial<MissingAddress>)[]])[]) {
+  const history = new PeerHistory();
+  const absences = new AbsentMembers(history);
+  let nowMs = 0;
+  for (const [seconds, ...missing] of steps) {
+    for (const endMs = nowMs + seconds * 1_000; nowMs < endMs; nowMs += 1_000) {
+      history.review(nowMs, { memberAt: () => undefined, isExpected: () => true });
+      absences.update(
+        missing.map((one) => ({ exemptionMs: 0, ...one })),
+        nowMs,
+      );
+    }
+  }
+  return absences.read(() => [], nowMs);
+}
+
+t.test('starting and terminating members are exempt for a while', async (t) => {
   const unseen = row({ name: undefined, state: undefined, fence: { outcome: 'none', atMs: 1 } });
   const dead = row({ state: 'dead', fence: { outcome: 'fence', stage: 'enforce', starting: false, atMs: 1 } });
-  t.notOk(isExpectedToGossip(unseen, {}), 'a pod that is not ready yet');
-  t.ok(isExpectedToGossip(unseen, { isReady: true }));
-  t.ok(isExpectedToGossip(dead, {}), 'a pod that has gossiped, and is no longer ready');
-  t.notOk(isExpectedToGossip(dead, { isReady: true, isTerminating: true }));
-  t.notOk(isExpectedToGossip({ ...dead, state: 'left' }, undefined));
-  t.notOk(isExpectedToGossip(unseen, undefined), 'an address in DNS where nothing runs yet');
-  t.ok(isExpectedToGossip({ ...unseen, state: 'dead' }, undefined));
-  t.ok(isExpectedToGossip({ ...unseen, fence: { outcome: 'unknown', problem: 'timeout', atMs: 1 } }, undefined));
+  t.equal(exemptionMs(unseen, {}), STARTING_EXEMPT_MS, 'a pod that is not ready yet');
+  t.equal(exemptionMs(unseen, { isReady: true }), 0);
+  t.equal(exemptionMs(dead, {}), 0, 'a pod that has gossiped, and is no longer ready');
+  t.equal(exemptionMs(dead, { isReady: true, isTerminating: true }), TERMINATING_EXEMPT_MS);
+  t.equal(exemptionMs({ ...dead, state: 'left' }, undefined), STARTING_EXEMPT_MS);
+  t.equal(exemptionMs(unseen, undefined), STARTING_EXEMPT_MS, 'an address in DNS where nothing runs yet');
+  t.equal(exemptionMs({ ...unseen, state: 'dead' }, undefined), 0);
+  t.equal(exemptionMs({ ...unseen, fence: { outcome: 'unknown', problem: 'timeout', atMs: 1 } }, undefined), 0);
+});
+
+t.test('an absence begins when its exemption ends', async (t) => {
+  const starting = { ...A, exemptionMs: 100_000 };
+  t.strictSame(symptomsAfter([[100, starting]]).absent, []);
+  t.strictSame(symptomsAfter([[200, starting]]).absent, [{ ...A, sinceMs: 100_000 }]);
+  t.strictSame(
+    symptomsAfter([
+      [50, starting],
+      [1, A],
+    ]).absent,
+    [{ ...A, sinceMs: 50_000 }],
+  );
+  t.strictSame(symptomsAfter([[90, starting], [20], [90, starting]]).absent, [], 'each start has its own exemption');
 });
 
 t.test('an absence starts again after the member was back', async (t) => {
-  const absent = new AbsentMembers();
-  const [a, b] = [
-    { name: 'a', address: '10.0.0.1' },
-    { name: 'b', address: '10.0.0.2' },
-  ];
-  absent.update([a, b], 1);
-  absent.update([a], 2);
-  absent.update([a, b], 3);
-  t.strictSame(absent.all(), [
-    { ...a, sinceMs: 1 },
-    { ...b, sinceMs: 3 },
+  const { absent } = symptomsAfter([
+    [1, A, B],
+    [1, A],
+    [1, A, B],
+  ]);
+  t.strictSame(absent, [
+    { ...A, sinceMs: 0 },
+    { ...B, sinceMs: 2_000 },
   ]);
 });
 
 t.test('another member at the address continues the absence, but not the series', async (t) => {
-  const absent = new AbsentMembers();
-  const [a, b] = [
-    { name: 'a', address: '10.0.0.1' },
-    { name: 'b', address: '10.0.0.1' },
-  ];
-  absent.update([a], 0);
-  absent.update([], 30_000);
-  absent.update([a], 35_000);
-  absent.update([b], 70_000);
-  t.strictSame(absent.all(), [{ ...b, sinceMs: 35_000 }]);
-  t.strictSame(absent.recurring(100_000), []);
+  const successor = { ...A, name: 'b' };
+  const { absent, recurringAbsences } = symptomsAfter([[30, A], [5], [35, A], [30, successor]]);
+  t.strictSame([absent, recurringAbsences], [[{ ...successor, sinceMs: 35_000 }], []]);
+  t.strictSame(symptomsAfter([[50, A], [5], [30, successor], [5], [5, successor]]).recurringAbsences, []);
 });
 
 t.test('a member that returns only briefly keeps counting', async (t) => {
-  /** The member goes missing at the first of `seconds`, returns at the second, and so on. */
-  const isRecurring = (seconds: readonly number[], nowS: number) => {
-    const absent = new AbsentMembers();
-    for (const [i, second] of seconds.entries())
-      absent.update(i % 2 === 0 ? [{ name: 'a', address: '10.0.0.1' }] : [], second * 1_000);
-    return absent.recurring(nowS * 1_000).length > 0;
-  };
-  t.ok(isRecurring([0, 30, 35], 60));
-  t.ok(isRecurring([0, 30, 35, 65], 80), 'it has only just returned');
-  t.notOk(isRecurring([0, 30, 35, 65], 81), 'it has stayed');
-  t.notOk(isRecurring([0, 70], 71), 'one long absence');
-  t.notOk(isRecurring([0, 30, 46], 70), 'two separate absences');
-  t.notOk(isRecurring([0, 30, 35, 50], 62), 'too short');
+  /** The member is missing for the first of `seconds`, back for the second, and so on. */
+  const isRecurring = (...seconds: number[]) =>
+    symptomsAfter(seconds.map((span, i) => (i % 2 === 0 ? [span, A] : [span]))).recurringAbsences.length > 0;
+  t.ok(isRecurring(30, 5, 26));
+  t.ok(isRecurring(30, 5, 30, 15), 'it has only just returned');
+  t.notOk(isRecurring(30, 5, 30, 16), 'it has stayed');
+  t.notOk(isRecurring(70, 1), 'one long absence');
+  t.notOk(isRecurring(30, 16, 30), 'two separate absences');
+  t.notOk(isRecurring(30, 5, 15, 12), 'too short');
 });

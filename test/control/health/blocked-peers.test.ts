@@ -1,10 +1,6 @@
 import t from 'tap';
-import {
-  type AddressKnowledge,
-  BlockedPeers,
-  blockedPeerOf,
-  type RejectionSeries,
-} from '../../../src/control/health/blocked-peers.ts';
+import { type AddressKnowledge, blockedPeerOf, recordRejection } from '../../../src/control/health/blocked-peers.ts';
+import { type FailureSeries, PeerHistory } from '../../../src/core/gossip/history/peer-history.ts';
 import type { Rejection } from '../../../src/proxy/contract.ts';
 import { matches } from '../../matches.ts';
 import { row } from '../adoption/readiness/evidence-rows.ts';
@@ -14,16 +10,30 @@ const START_MS = 1_000_000;
 const JOIN = { direction: 'inbound', transport: 'native', kind: 'stream', reason: 'label_missing' } as const;
 const EVERY_5_S = Array.from({ length: 11 }, (_, i) => 5 * i);
 
-function ongoing(seconds: readonly number[], nowS: number, change: Partial<Rejection> = {}) {
-  const blocked = new BlockedPeers();
+const JOINER: AddressKnowledge = {
+  row: undefined,
+  isAllowed: true,
+  isListStale: false,
+  seemsForeign: false,
+  isAppAlone: false,
+  isMissing: false,
+};
+
+type RejectionSeries = FailureSeries<'rejection'>;
+
+/** Returns the series that are reported for a listed address. */
+function ongoing(seconds: readonly number[], nowS: number, change: Partial<Rejection> = {}, isMissing = false) {
+  const history = new PeerHistory();
   for (const second of seconds)
-    blocked.record({ ...rejection({}), ...JOIN, ...change, atMs: START_MS + second * 1_000 }, true);
-  return blocked.ongoing(START_MS + nowS * 1_000);
+    recordRejection(history, { ...rejection({}), ...JOIN, ...change, atMs: START_MS + second * 1_000 }, true);
+  const known = { ...JOINER, row: row({ listed: true, state: undefined }), isMissing };
+  return history.lasting('rejection').filter((series) => blockedPeerOf(series, known, START_MS + nowS * 1_000));
 }
 
 t.test('rejections count while they keep coming', async (t) => {
   t.equal(ongoing(EVERY_5_S, 55).length, 1);
   t.equal(ongoing(EVERY_5_S, 71).length, 0, 'frequent attempts have stopped');
+  t.equal(ongoing(EVERY_5_S, 3_600, {}, true).length, 1, 'the member has given up, and is still missing');
   t.equal(ongoing([0, 2, 6, 14, 24, 50], 104).length, 1, 'the backoff grows');
   t.equal(ongoing([0, 60], 125).length, 1, 'the next slow attempt is not overdue yet');
   t.equal(ongoing([0, 10, 20, 30], 30).length, 0, 'too short');
@@ -41,11 +51,13 @@ t.test('only real rejections of gossip from a verified sender count', async (t) 
 
 t.test('whose rejections they are', async (t) => {
   const series = ongoing(EVERY_5_S, 50)[0] as RejectionSeries;
-  const isMember = (known: Partial<AddressKnowledge>, change: Partial<RejectionSeries> = {}) =>
-    blockedPeerOf(
-      { ...series, ...change },
-      { row: undefined, isAllowed: true, isListStale: false, seemsForeign: false, isAppAlone: false, ...known },
-    )?.isMember;
+  const isMember = (
+    known: Partial<AddressKnowledge>,
+    change: Partial<RejectionSeries['detail']> = {},
+    count = series.count,
+  ) =>
+    blockedPeerOf({ ...series, count, detail: { ...series.detail, ...change } }, { ...JOINER, ...known }, series.lastMs)
+      ?.isMember;
   const listed = row({ listed: true, state: undefined });
   t.equal(isMember({ row: listed }), true, 'a listed address');
   t.equal(isMember({ row: listed, seemsForeign: true }), false, 'a listed address with another label is unsure');
@@ -81,15 +93,17 @@ t.test('whose rejections they are', async (t) => {
   t.equal(isMember({ isAllowed: false }, { isDestination: true }), undefined, 'the app has other peers');
   const alive = row({ listed: true, state: 'alive', changedMs: 0 });
   t.equal(isMember({ row: alive }), true);
-  t.equal(isMember({ row: alive }, { attempts: 2 }), undefined, 'two incidents');
+  t.equal(isMember({ row: alive }, {}, 2), undefined, 'two incidents');
   t.equal(isMember({ row: { ...alive, changedMs: series.lastMs + 1 } }), undefined, 'it has joined since');
 });
 
 t.test('a series counts attempts, and records who connected to whom', async (t) => {
   const seconds = [0, 1, 2, 25, 26, 50];
-  matches(t, ongoing(seconds, 50), [{ attempts: 3, hasConnected: true, isDestination: false }]);
-  matches(t, ongoing(seconds, 50, { direction: 'outbound' }), [{ hasConnected: false, isDestination: true }]);
-  matches(t, ongoing(seconds, 50, { direction: 'outbound', kind: 'packet' }), [{ isDestination: true }]);
-  matches(t, ongoing(seconds, 50, { transport: 'dskit', kind: 'packet' }), [{ hasConnected: false }]);
-  t.strictSame(ongoing([0, 60], 136), [], 'no pause is longer than 75 s');
+  matches(t, ongoing(seconds, 50), [{ count: 3, detail: { hasConnected: true, isDestination: false } }]);
+  matches(t, ongoing(seconds, 50, { direction: 'outbound' }), [
+    { detail: { hasConnected: false, isDestination: true } },
+  ]);
+  matches(t, ongoing(seconds, 50, { direction: 'outbound', kind: 'packet' }), [{ detail: { isDestination: true } }]);
+  matches(t, ongoing(seconds, 50, { transport: 'dskit', kind: 'packet' }), [{ detail: { hasConnected: false } }]);
+  t.strictSame(ongoing([0, 76], 76), [], 'no pause is longer than 75 s');
 });

@@ -84,7 +84,9 @@ t.test('a member behind NAT is not missing, if its fence or its own gossip shows
 
 t.test("the app's advertised address is wrong only if there is a symptom", async (t) => {
   const wrongOf = (fence: FenceState) =>
-    healthProblemsOf(fence, fence.context.now()).wrongAddresses.map(({ name, advertised }) => `${name} ${advertised}`);
+    healthProblemsOf(fence, fence.symptoms.read(), fence.context.now()).wrongAddresses.map(
+      ({ name, advertised }) => `${name} ${advertised}`,
+    );
   const own = { has: () => false, port: 7946 };
   const missing = () => [{ name: undefined, address: '10.0.0.1', isApart: true }];
   t.strictSame(wrongOf(fenceOf()), []);

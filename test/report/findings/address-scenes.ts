@@ -1,7 +1,7 @@
 import type { Evidence } from '../../../src/control/adoption/readiness/evidence.ts';
 import type { FenceState } from '../../../src/control/fence/state.ts';
+import type { Symptoms } from '../../../src/control/health/symptoms.ts';
 import type { MissingMember } from '../../../src/control/identity/missing-members.ts';
-import type { UnreachableMember } from '../../../src/control/identity/unreachable-members.ts';
 import type { GossipView } from '../../../src/core/gossip/view.ts';
 import type { Stage } from '../../../src/core/policy/stage.ts';
 import { dnsRow } from '../../control/adoption/readiness/evidence-rows.ts';
@@ -53,7 +53,7 @@ export function fenceOf({ stage = 'observe', app = 'plain', members }: Scene): F
   const gossip = fence.inspection.gossip as GossipView;
   const missing: MissingMember[] = [];
   const vacant: Evidence[] = [];
-  const unreachable: UnreachableMember[] = [];
+  const unreachable: Symptoms['unreachable'][number][] = [];
   const from = (address: string) => frame({ atMs: fence.context.now(), peer: { address, port: 7946 } });
   const appAddress = APP_ADDRESSES[app];
   const play = (kind: Kind, i: number, round: number) => {
@@ -79,7 +79,8 @@ export function fenceOf({ stage = 'observe', app = 'plain', members }: Scene): F
     if (round > 0) return;
     if (address === pod && kind !== 'foreign')
       fence.reports.set(name, { outcome: 'fence', stage, starting: false, atMs: fence.context.now() });
-    if (kind === 'unreachable') unreachable.push({ name, address, port: 7946, sinceMs: fence.context.now() });
+    if (kind === 'unreachable')
+      unreachable.push({ name, address, port: 7946, sinceMs: fence.context.now(), result: 'unreachable' });
     if (address !== listed || kind === 'apart') {
       const advertises = kind === 'host_port' ? `${node}:7946` : undefined;
       const guarded = kind === 'nat_without_fence' || kind === 'masqueraded' ? undefined : name;
@@ -111,8 +112,8 @@ export function fenceOf({ stage = 'observe', app = 'plain', members }: Scene): F
           ...vacant,
         ],
       },
-      unreachable: () => unreachable,
       cutOffs: () => (app === 'cut_off' ? [UNFENCED] : []),
     },
+    symptoms: { unreachable },
   });
 }

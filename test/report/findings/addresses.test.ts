@@ -63,8 +63,13 @@ t.test('a ring behind allowed host ports is told how far it can be protected', a
 });
 
 t.test('nobody is told to open a port for a member that may be foreign', async (t) => {
-  const unreachable = () => [{ name: nameOf(0), address: '192.168.0.0', port: 7946, sinceMs: 1 }];
-  const fence = changed(fenceOf({ members: ['impostor'] }), { adoption: { unreachable, missing: () => [] } });
+  const unreachable = [
+    { name: nameOf(0), address: '192.168.0.0', port: 7946, sinceMs: 1, result: 'unreachable' },
+  ] as const;
+  const fence = changed(fenceOf({ members: ['impostor'] }), {
+    symptoms: { unreachable },
+    adoption: { missing: () => [] },
+  });
   t.strictSame(headlinesOf((await overviewAt(processOf(fence))).rings[0] as RingOverview), ['merge_suspected']);
 });
 

@@ -3,7 +3,7 @@ import t from 'tap';
 import { eventsOf } from '../../../src/modes/leader/events.ts';
 import { createCorrectedClock } from '../../base/process/fake-clock.ts';
 import { changed, type StateChange } from '../../control/fence/state-kit.ts';
-import { alive, appFrame, dead, frame, ping, START_MS } from '../../core/gossip/frames.ts';
+import { alive, appFrame, dead, ping, START_MS } from '../../core/gossip/frames.ts';
 import { BASE, ringPair } from '../../core/gossip/merged-ring.ts';
 import { matches } from '../../matches.ts';
 import { gatewayState } from '../admin/gateway-state.ts';
@@ -121,7 +121,11 @@ function loseAcks(fence: ReturnType<typeof fedFence>, addresses: readonly string
     for (const address of addresses) {
       const stream = { atMs: fence.context.now(), kind: 'stream', peer: { address, port: 7946 } } as const;
       fence.inspection.gossip?.message(appFrame(stream), ping('', 'prod-0'));
-      fence.inspection.gossip?.frame(frame(stream), undefined);
+      fence.inspection.gossip?.message(appFrame({ ...stream, answer: true }), {
+        type: 'ackResp',
+        SeqNo: 1,
+        Payload: new Uint8Array(0),
+      });
     }
     fence.pass(10_000);
   }

@@ -42,7 +42,11 @@ t.test('a ring is healthy only if every signal is good', async (t) => {
       'harm unknown',
     ],
     [
-      { symptoms: { failedJoins: [{ ...PEER, result: 'completed', peerError: 'not admitted' }] } },
+      {
+        symptoms: {
+          failedJoins: [{ ...PEER, result: 'completed', peerError: { from: 'fence', text: 'not admitted' } }],
+        },
+      },
       'exchanges_failing',
       'exchanges bad',
       'harm unknown',
@@ -51,6 +55,7 @@ t.test('a ring is healthy only if every signal is good', async (t) => {
     [{ symptoms: { retriedPings: [{ ...PEER, sinceMs: NOW_MS - 62_000 }] } }, 'health_unknown', 'exchanges unknown'],
     [{ symptoms: { recurringAbsences: [PEER] } }, 'members_suspected', 'stability bad'],
     [{ symptoms: { wronglySuspected: [PEER] } }, 'signal_unknown', 'stability unknown'],
+    [{ symptoms: { refused: [PEER] } }, 'members_absent', 'members bad'],
     [blocked(true), 'member_blocked', 'harm bad'],
     [blocked(false), 'joiner_blocked', 'harm unknown'],
     [{ path: { whyTaken: () => 'a mesh intercepts the port' } }, 'gossip_unfenced', 'coverage bad'],
@@ -113,6 +118,28 @@ t.test('a bad signal says what was seen, between whom, since when, and what to c
   const { verdict, signals } = await ringAt(fenceWith(STALLS));
   matches(t, verdict, { kind: 'unsure', text: /from prod-0 to prod-2 \(10\.0\.0\.2\).*stalled.* UTC\. Check .*MTU/ });
   matches(t, signals?.[1], { peers: ['prod-2 (10.0.0.2)'], since: /^\d{4}-.*Z$/, findings: ['exchanges_failing'] });
+});
+
+t.test('if the cause of a failure is known, its fix replaces the general advice', async (t) => {
+  const textFor = async (symptoms: NonNullable<StateChange['symptoms']>) =>
+    (await ringAt(fenceWith({ symptoms }))).verdict.text;
+  const peerError = { from: 'app', text: 'no installed keys' } as const;
+  matches(
+    t,
+    await textFor({ failedJoins: [{ ...PEER, result: 'completed', peerError }] }),
+    /by the peer's app \(no installed keys\).* UTC\. Fix the error that the peer's app reports\.$/,
+  );
+  matches(
+    t,
+    await textFor({ failingPeers: [{ ...PEER, result: 'rejected', reason: 'peer_not_admitted' }] }),
+    /own fence \(peer_not_admitted\).* the allowlist at both ends\.$/,
+  );
+  matches(
+    t,
+    await textFor({ failedJoins: [{ ...PEER, result: 'unreachable', cause: 'EHOSTUNREACH\n' }] }),
+    /could not connect \(EHOSTUNREACH\\[^)]+\).*firewalls/,
+  );
+  matches(t, await textFor({ refused: [PEER] }), /table of prod-0.*prod-2.* Look in the log of prod-0 for why/);
 });
 
 t.test('a signal that a finding explains stays bad, and gets no finding of its own', async (t) => {

@@ -5,7 +5,7 @@ import { changed, type StateChange } from '../../control/fence/state-kit.ts';
 import { type Trouble, troubledFence } from './scenes.ts';
 
 export const NOW_MS = troubledFence('enforce', []).context.now();
-export const PEER = { name: 'prod-2', address: '10.0.0.2', sinceMs: NOW_MS - 60_000 };
+export const PEER = { name: 'prod-2', address: '10.0.0.2', port: 7946, sinceMs: NOW_MS - 60_000 };
 const GONE = { name: 'prod-9', address: '10.0.0.9' };
 const DNS = { kind: 'dns', name: 'ring.test', addresses: 3, problem: 'timeout' } as const;
 

@@ -29,9 +29,12 @@ const MEASURES: Readonly<Record<SignalName, (reading: RingReading) => Measuremen
 /** `detected` holds what the detectors of particular causes have found, ranked. */
 export function assessHealth(reading: RingReading, detected: readonly Finding[]): RingHealth {
   const ring = reading.cluster;
-  const measured = SIGNAL_NAMES.map((name) => signalOf(name, reading, detected));
+  const measurements = new Map(SIGNAL_NAMES.map((name) => [name, MEASURES[name](reading)]));
+  const measured = Array.from(measurements, ([name, measurement]) => signalOf(name, measurement, reading, detected));
   const wallMs = wallTime(reading.clock, reading.nowMs);
-  const unexplained = measured.flatMap((signal) => unexplainedFinding(ring, signal, detected, wallMs) ?? []);
+  const unexplained = measured.flatMap(
+    (signal) => unexplainedFinding(ring, signal, detected, wallMs, measurements.get(signal.name)?.advice) ?? [],
+  );
   const isHealthy = !measured.some(isInDoubt);
   const alive = reading.members.filter(isPresent).length;
   return {
@@ -46,11 +49,16 @@ export function assessHealth(reading: RingReading, detected: readonly Finding[])
 
 function signalOf(
   name: SignalName,
+  { sinceMs, peers, state, text }: Measurement,
   reading: RingReading,
   detected: readonly Finding[],
 ): ReportedSignal & { readonly name: SignalName } {
-  const { sinceMs, peers, ...measurement } = MEASURES[name](reading);
-  const shown = { name, ...measurement, ...(peers && { peers: peers.slice(0, SIGNAL_PEERS_MAX) }) };
+  const shown = {
+    name,
+    state,
+    ...(text !== undefined && { text }),
+    ...(peers && { peers: peers.slice(0, SIGNAL_PEERS_MAX) }),
+  };
   const signal = { ...withFindings(shown, detected), name };
   const seenSinceMs = reading.onsets.note(name, signal.state, reading.nowMs);
   if (!isInDoubt(signal)) return signal;

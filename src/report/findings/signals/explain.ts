@@ -1,7 +1,7 @@
 /** Links signals and findings, as the table of findings describes, and reports the signals that nothing explains. */
 
 import type { ReportedFinding, ReportedSignal } from '../../../control/api/summaries.ts';
-import { ABSENT_AFTER_MS } from '../../../control/health/absent-members.ts';
+import { ABSENT_AFTER_MS } from '../../../core/gossip/history/kinds.ts';
 import { type Finding, found, rowOf } from '../finding.ts';
 import type { FindingCode } from '../table.ts';
 import { utcText } from '../words.ts';
@@ -57,18 +57,20 @@ function explains(finding: ReportedFinding, { name, state }: ReportedSignal): bo
 /**
  * Returns a finding that makes the signal part of the ring's verdict, unless the signal is good or the verdict already
  * accounts for it. `findings` are the ring's other findings, and `wallMs` is the current time.
+ * `advice` replaces the finding's general remedy.
  */
 export function unexplainedFinding(
   ring: string,
   signal: ReportedSignal & { readonly name: SignalName },
   findings: readonly Finding[],
   wallMs: number,
+  advice?: string,
 ): Finding | undefined {
   const { name, state, text: seen = '', since = '', peers = [] } = signal;
   if (!isInDoubt(signal)) return undefined;
   const verdicts = findings.filter(({ headline }) => headline !== undefined);
   if (verdicts.some((finding) => explains(finding, signal))) return undefined;
-  const facts = { ring, seen, since: utcText(Date.parse(since)), who: peers };
+  const facts = { ring, seen, since: utcText(Date.parse(since)), who: peers, advice };
   if (state === 'bad') return found(UNEXPLAINED[name], facts, peers.join());
   if (name === 'harm' && peers.length > 0) return found('joiner_blocked', facts, peers.join());
   if (wallMs - Date.parse(since) > BRIEFLY_UNKNOWN_MS) return found('health_unknown', facts, name);

@@ -1,7 +1,6 @@
 /** Helpers that collect what a ring's fences have seen. */
 
-import type { AffectedPeer } from '../../../control/health/affected-peer.ts';
-import type { Symptoms } from '../../../control/health/symptoms.ts';
+import type { AffectedPeer, Symptoms } from '../../../control/health/symptoms.ts';
 import type { FenceReading } from '../../../control/ring/fence-reading.ts';
 import { escapeText } from '../../../core/protocol/codec/text.ts';
 import { type RingReading, whoAt } from '../reading.ts';

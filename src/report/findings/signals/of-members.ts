@@ -1,7 +1,8 @@
 /** Measures the signals that come from the app's member table: `members` and `stability`. */
-import { ABSENT_AFTER_MS, BRIEF_RETURN_MS } from '../../../control/health/absent-members.ts';
-import type { AffectedPeer } from '../../../control/health/affected-peer.ts';
+
+import type { AffectedPeer } from '../../../control/health/symptoms.ts';
 import { isPresent } from '../../../control/ring/members.ts';
+import { ABSENT_AFTER_MS, BRIEF_RETURN_MS } from '../../../core/gossip/history/kinds.ts';
 import { possiblyForeignNames, type RingReading, whoAt } from '../reading.ts';
 import { nameList, sentences } from '../words.ts';
 import { activeFences, describePeers, GOOD, seenBy, whyGossipUnread } from './observations.ts';
@@ -23,7 +24,7 @@ export function measureMembers(reading: RingReading): Measurement {
   if (whyUnread !== undefined) return { state: 'not_measured', text: whyUnread };
   if (activeFences(reading).length === 0)
     return { state: 'unknown', text: 'The app is not listening on its gossip port, so its member table is not known.' };
-  const unwanted = measureUnwantedMembers(reading);
+  const unwanted = measureUnwantedMembers(reading) ?? measureRefusals(reading);
   if (unwanted !== undefined) return unwanted;
   // `reading.missing` is newer than the last scan, and omits the members that advertise another address.
   const missing = new Set(reading.missing.map(({ address }) => address));
@@ -34,6 +35,16 @@ export function measureMembers(reading: RingReading): Measurement {
   const described = describePeers(reading, reported);
   const text = `Not alive in the member table of ${nameList(reported.map(({ app }) => app))}: ${nameList(described.peers)}.`;
   return { state: lasting.length > 0 ? 'bad' : 'unknown', text, ...described };
+}
+
+function measureRefusals(reading: RingReading): Measurement | undefined {
+  const foreign = possiblyForeignNames(reading);
+  const refused = seenBy(reading, ({ refused }) => refused).filter(({ name }) => !foreign.has(name));
+  if (refused.length === 0) return undefined;
+  const described = describePeers(reading, refused);
+  const apps = nameList(refused.map(({ app }) => app).sort());
+  const text = `Not in the member table of ${apps}, although its fence delivers gossip about them: ${nameList(described.peers)}.`;
+  return { state: 'bad', text, advice: `Look in the log of ${apps} for why it refuses that gossip.`, ...described };
 }
 
 /**
@@ -104,7 +115,7 @@ export function measureStability(reading: RingReading): Measurement {
   if (whyUnread !== undefined) return { state: 'not_measured', text: whyUnread };
   const foreign = possiblyForeignNames(reading);
   const flapping = activeFences(reading)
-    .flatMap(({ healthProblems }) => healthProblems.flapping)
+    .flatMap(({ symptoms }) => symptoms.flapping)
     .filter(({ lastMs }) => reading.nowMs - lastMs <= SUSPECTED_WITHIN_MS);
   const recurring = seenBy(reading, ({ recurringAbsences }) => recurringAbsences);
   const suspected = [...flapping, ...recurring].filter(({ name = '' }) => !foreign.has(name));

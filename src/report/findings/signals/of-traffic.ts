@@ -1,6 +1,6 @@
 /** Measures the signals that come from the traffic through the fences: `exchanges` and `harm`. */
 import { guardsOutbound } from '../../../control/fence/state.ts';
-import type { FailedJoin } from '../../../control/health/failed-joins.ts';
+import type { FailedConnection } from '../../../control/health/symptoms.ts';
 import { REASON_SENTENCES } from '../../../core/policy/reason.ts';
 import { escapeText } from '../../../core/protocol/codec/text.ts';
 import { unreachableMembers } from '../of-reachability.ts';
@@ -10,8 +10,11 @@ import { activeFences, describePeers, GOOD, seenBy, whyGossipUnread } from './ob
 import { measureMembers, measureStability } from './of-members.ts';
 import { isInDoubt, type Measurement } from './signal.ts';
 
+const CAUSE_MAX_BYTES = 200;
+const REJECTED_ADVICE = 'If the join addresses are right, compare the cluster label and the allowlist at both ends.';
+
 /** Each text follows "The last attempt". */
-const RESULT_TEXTS: Readonly<Record<FailedJoin['result'], string>> = {
+const RESULT_TEXTS: Readonly<Record<FailedConnection['result'], string>> = {
   unreachable: 'could not connect',
   stalled: 'connected, and then stalled',
   reset: 'was reset by the peer',
@@ -20,8 +23,16 @@ const RESULT_TEXTS: Readonly<Record<FailedJoin['result'], string>> = {
   completed: 'got a response without a member list',
 };
 
-function resultText({ result, peerError }: Pick<FailedJoin, 'result' | 'peerError'>): string {
-  return peerError === undefined ? RESULT_TEXTS[result] : `was rejected by the peer's fence (${peerError})`;
+function resultText({ result, cause, reason, peerError }: FailedConnection): string {
+  if (peerError !== undefined) return `was rejected by the peer's ${peerError.from} (${peerError.text})`;
+  const why = cause === undefined ? reason : escapeText(cause, CAUSE_MAX_BYTES);
+  return why === undefined ? RESULT_TEXTS[result] : `${RESULT_TEXTS[result]} (${why})`;
+}
+
+/** Returns undefined if the cause of the failure is not known. */
+function adviceFor({ result, peerError }: FailedConnection): string | undefined {
+  if (peerError?.from === 'app') return "Fix the error that the peer's app reports.";
+  return peerError !== undefined || result === 'rejected' ? REJECTED_ADVICE : undefined;
 }
 
 export function measureExchanges(reading: RingReading): Measurement {
@@ -29,7 +40,7 @@ export function measureExchanges(reading: RingReading): Measurement {
   const foreign = possiblyForeignNames(reading);
   const unreachable = unreachableMembers(reading)
     .filter(({ name }) => !foreign.has(name))
-    .map((one) => ({ ...one, app: escapeText(one.from), result: 'unreachable' as const }));
+    .map((one) => ({ ...one, app: escapeText(one.from) }));
   const established = seenBy(reading, ({ failingPeers }) => failingPeers).filter(({ name = '' }) => !foreign.has(name));
   const failing = joins.length > 0 ? joins : [...unreachable, ...established];
   const [first] = failing;
@@ -44,7 +55,12 @@ export function measureExchanges(reading: RingReading): Measurement {
     joins.length > 0
       ? `${apps} tried to join ${peers}, and still knows no other member.`
       : `Connections from ${apps} to ${peers} keep failing.`;
-  return { state: 'bad', text: `${what} The last attempt ${resultText(first)}.`, ...described };
+  return {
+    state: 'bad',
+    text: `${what} The last attempt ${resultText(first)}.`,
+    advice: adviceFor(first),
+    ...described,
+  };
 }
 
 /** On a slow link the acks are merely late, and gossip works. So retried pings leave the signal unknown, not bad. */
@@ -84,11 +100,11 @@ export function measureHarm(reading: RingReading): Measurement {
 /** The rejections are right if the app's join addresses are wrong, so they leave the signal unknown. */
 function measureRejectedJoins(reading: RingReading): Measurement | undefined {
   const rejected = seenBy(reading, ({ failedJoins }) => failedJoins).filter(
-    ({ result, peerError }) => result === 'rejected' || peerError !== undefined,
+    ({ result, peerError }) => result === 'rejected' || peerError?.from === 'fence',
   );
   if (rejected.length === 0) return undefined;
   const apps = nameList(rejected.map(({ app }) => app).sort());
-  const text = `Ringfence has rejected the joins of ${apps}. If the join addresses are right, compare the cluster label and the allowlist at both ends.`;
+  const text = `Ringfence has rejected the joins of ${apps}. ${REJECTED_ADVICE}`;
   return { state: 'unknown', text, sinceMs: describePeers(reading, rejected).sinceMs };
 }
 

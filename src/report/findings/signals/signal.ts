@@ -22,6 +22,8 @@ export interface Measurement {
   readonly peers?: readonly string[];
   /** When the symptom began, if that is known. */
   readonly sinceMs?: number;
+  /** The fix, if what was seen shows the cause. */
+  readonly advice?: string | undefined;
 }
 
 /** Whether the signal keeps its ring from being healthy. */

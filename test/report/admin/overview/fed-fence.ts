@@ -1,6 +1,7 @@
 /** A fence without sockets: a test feeds its ring and its rejections, and sets its time. */
 import type { FenceReport } from '../../../../src/control/adoption/readiness/evidence.ts';
 import { composeEvidence } from '../../../../src/control/fence/evidence.ts';
+import { memberSymptoms } from '../../../../src/control/health/member-symptoms.ts';
 import { createRecentRejections } from '../../../../src/control/telemetry/recent-rejections.ts';
 import type { PodDirectory } from '../../../../src/core/gossip/merge/pod-directory.ts';
 import type { PeerRecord } from '../../../../src/core/gossip/peers.ts';
@@ -12,6 +13,7 @@ import { configOf } from '../../../control/fence/config-kit.ts';
 import { fenceState } from '../../../control/fence/state-kit.ts';
 import { rejection } from '../../../control/telemetry/helpers.ts';
 import { alive, appFrame, foreignFrame, frame, ping, START_MS } from '../../../core/gossip/frames.ts';
+import { reviewUntil } from '../../../core/gossip/history/reviews.ts';
 
 interface FedOptions {
   readonly stage?: Stage;
@@ -85,6 +87,7 @@ export function fedFence(options: FedOptions = {}) {
   };
   /** Time passes, and then a push/pull names the members. */
   const pass = (ms: number) => {
+    reviewUntil(ring, atMs, atMs + ms);
     atMs += ms;
     for (let i = 0; i < members; i++) hear(alive(`prod-${i}`, addressOf(i)));
     if (members > 0) ring.tableRead(frame({ atMs }), { header: { join: false }, names: [] });
@@ -104,6 +107,12 @@ export function fedFence(options: FedOptions = {}) {
     ring.message(foreignFrame('tempo.dev', { atMs }), alive(name, address));
   return {
     ...fence,
+    symptoms: {
+      read() {
+        reviewUntil(ring, atMs, atMs);
+        return { ...fence.symptoms.read(), ...memberSymptoms(ring.history, ring.member, atMs) };
+      },
+    },
     claim,
     reports,
     hear,

@@ -1,6 +1,5 @@
-/** What the gossip view makes of pings that are repeated over TCP, and of pings from another address than the advertised one. */
+/** What the gossip view concludes from pings that come from another address than the advertised one. */
 import t from 'tap';
-import { LOST_PING_KEPT_MS } from '../../../src/core/gossip/lost-datagrams.ts';
 import { createGossipView } from '../../../src/core/gossip/view.ts';
 import { WRONG_ADDRESS_MS } from '../../../src/core/gossip/wrong-addresses.ts';
 import { addressBytes, alive, appFrame, dead, frame, ping, row, START_MS, suspect } from './frames.ts';
@@ -16,14 +15,6 @@ function ring() {
   const from = (address: string) => ({ atMs, peer: { address, port: 7946 } });
   return {
     gossip,
-    /** The app repeats a ping over TCP, and `pauseMs` pass. */
-    repeatPing(address: string, change: object = {}, isAnswered = true, pauseMs = 10_000) {
-      gossip.message(appFrame({ ...from(address), kind: 'stream', ...change }), ping('other', 'app'));
-      if (isAnswered) gossip.frame(appFrame({ ...from(address), kind: 'stream', answer: true }), undefined);
-      atMs += pauseMs;
-    },
-    datagram: (address: string) => gossip.frame(frame(from(address)), undefined),
-    lost: (afterMs = 0) => gossip.lostDatagrams.all(atMs + afterMs),
     /** The member `odd` pings three times, 10 s apart. */
     pings(sender: string, advertised: string) {
       for (let i = 0; i < 3; i++, atMs += 10_000)
@@ -32,74 +23,6 @@ function ring() {
     wrong: (afterMs = 0) => gossip.wrongAddresses.all(atMs + afterMs).map((one) => `${one.name} ${one.advertised}`),
   };
 }
-
-t.test('a member that answers only over TCP is named, until a datagram of it comes', async (t) => {
-  const { gossip, repeatPing, datagram, lost } = ring();
-  for (let i = 0; i < 4; i++) {
-    t.strictSame(lost(), []);
-    repeatPing('10.0.0.1');
-    datagram('10.0.0.2');
-  }
-  t.strictSame(lost(), ['10.0.0.1']);
-  t.equal(gossip.heardMs(), START_MS + 40_000);
-  datagram('10.0.0.1');
-  t.strictSame(lost(), []);
-});
-
-t.test(
-  'a member is no longer named once the app has stopped retrying its pings, even without a datagram',
-  async (t) => {
-    const { repeatPing, lost } = ring();
-    for (let i = 0; i < 4; i++) repeatPing('10.0.0.1');
-    t.strictSame(lost(20_000), ['10.0.0.1'], 'three intervals after the last retry');
-    t.strictSame(lost(20_001), []);
-  },
-);
-
-t.test('the time in which the app did not ping a member does not count', async (t) => {
-  const { repeatPing, lost } = ring();
-  for (const pauseMs of [1_000, 1_000, 19_000, 1_000, 1_000]) repeatPing('10.0.0.1', {}, true, pauseMs);
-  t.strictSame(lost(), []);
-});
-
-t.test('an outage of both protocols does not count as time in which only TCP worked', async (t) => {
-  const { repeatPing, lost } = ring();
-  repeatPing('10.0.0.1');
-  for (let i = 0; i < 4; i++) repeatPing('10.0.0.1', {}, false);
-  repeatPing('10.0.0.1');
-  t.strictSame(lost(), [], 'TCP has only just recovered');
-  for (let i = 0; i < 2; i++) repeatPing('10.0.0.1');
-  t.strictSame(lost(), ['10.0.0.1'], 'UDP has not recovered');
-});
-
-t.test('where no datagram comes at all, one repeated ping for each member is enough', async (t) => {
-  const { repeatPing, lost } = ring();
-  for (const host of [1, 2, 3, 4]) repeatPing(`10.0.0.${host}`, {}, host !== 2);
-  t.strictSame(lost().toSorted(), ['10.0.0.1', '10.0.0.3', '10.0.0.4']);
-  t.strictSame(lost(LOST_PING_KEPT_MS), []);
-});
-
-t.test('a member that is down, a lossy link and dskit are no blocked UDP', async (t) => {
-  const { repeatPing, datagram, lost } = ring();
-  for (let i = 0; i < 9; i++) {
-    repeatPing('10.0.0.1', {}, false);
-    repeatPing('10.0.0.2');
-    if (i % 3 === 2) datagram('10.0.0.2');
-    repeatPing('10.0.0.3', { transport: 'dskit' });
-    datagram('10.0.0.9');
-    t.strictSame(lost(), []);
-  }
-});
-
-t.test('a member that was unreachable, and is first heard again over TCP, is not reported', async (t) => {
-  const { repeatPing, lost } = ring();
-  for (let i = 0; i < 5; i++) repeatPing('10.0.0.1', {}, false);
-  repeatPing('10.0.0.1');
-  t.strictSame(lost(), []);
-  repeatPing('10.0.0.1');
-  repeatPing('10.0.0.1');
-  t.strictSame(lost(), ['10.0.0.1'], 'until it has answered only there for 20 s');
-});
 
 t.test('a member that advertises loopback is named, until it advertises its own address', async (t) => {
   const { gossip, pings, wrong } = ring();

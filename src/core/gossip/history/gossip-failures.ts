@@ -1,0 +1,81 @@
+/** Records the failures and successes that the ring's own gossip shows. */
+import type { Message, MessageOf } from '../../protocol/messages.ts';
+import { type FrameSource, isFromPeer, NAME_MAX_CHARS } from '../gossip.ts';
+import type { Members } from '../members.ts';
+import { SERIES_RULES } from './kinds.ts';
+import type { PeerHistory } from './peer-history.ts';
+
+/** How many accusers are kept for one member. */
+const ACCUSERS_MAX = 8;
+/** An app responds to a push/pull before it merges the request, so its table may lack a member that is this new. */
+const MERGED_WITHIN_MS = 5_000;
+
+/** A suspect or dead message, or a row that lists the member as suspect or dead. A row has no `From`. */
+type Accusation = Pick<MessageOf<'suspect'>, 'Node' | 'Incarnation'> & { readonly From?: string };
+
+export class GossipFailures {
+  readonly #history: PeerHistory;
+  readonly #members: Members;
+
+  constructor(history: PeerHistory, members: Members) {
+    this.#history = history;
+    this.#members = members;
+  }
+
+  frame(source: FrameSource): void {
+    if (source.kind === 'packet' && isFromPeer(source))
+      this.#history.succeed('lostDatagram', { address: source.peer.address }, source.atMs);
+  }
+
+  /** Call it before `Members` applies the message. */
+  message(source: FrameSource, message: Message): void {
+    const { direction, kind, transport, atMs } = source;
+    // memberlist pings over TCP only if it gets no ack over UDP. dskit does not use UDP at all.
+    if (direction === 'outbound' && kind === 'stream' && transport === 'native') {
+      const peer = { address: source.peer.address };
+      if (message.type === 'ping') this.#history.fail('retriedPing', peer, atMs, undefined);
+      if (message.type === 'ackResp') this.#history.fail('lostDatagram', peer, atMs, undefined);
+    }
+    if (message.type === 'suspect' || message.type === 'dead') this.accusation(message, atMs);
+    if ((message.type !== 'ping' && message.type !== 'suspect') || isFromPeer(source)) return;
+    const member = this.#members.get(message.Node);
+    if (member === undefined) return;
+    // The app pings and suspects only the members in its table.
+    this.#history.succeed('refusal', member, atMs);
+    if (message.type === 'suspect' && this.#members.isApp(message.From))
+      this.#history.fail('suspicionByApp', member, atMs, { incarnation: message.Incarnation });
+  }
+
+  /**
+   * A member refutes a suspicion by raising its incarnation number, so only an accusation with a higher number is a new
+   * suspicion. Call it before `Members` applies the accusation.
+   */
+  accusation({ Node: name, Incarnation: incarnation, From: accuser = '' }: Accusation, atMs: number): void {
+    const member = this.#members.get(name);
+    // A dead message from the member itself announces that it is leaving.
+    if (member === undefined || member.state === 'left' || accuser === name || incarnation < member.incarnation) return;
+    const last = this.#history.get('suspicion', member);
+    if (last?.detail.incarnation !== incarnation) {
+      const isOngoing = last !== undefined && atMs - last.lastMs <= SERIES_RULES.suspicion.pauseMs;
+      const earlier = isOngoing ? last.detail : { accusers: new Set<string>() };
+      this.#history.fail('suspicion', member, atMs, { ...earlier, incarnation, previousMs: last?.lastMs ?? atMs });
+    }
+    const detail = this.#history.get('suspicion', member)?.detail;
+    if (detail === undefined || accuser === '' || accuser.length > NAME_MAX_CHARS) return;
+    if (this.#members.get(accuser) === undefined) detail.unknownAccuser = accuser;
+    else if (detail.accusers.size < ACCUSERS_MAX) detail.accusers.add(accuser);
+  }
+
+  /** `names` is the app's complete member table. Delivery is not acceptance: the app may refuse what it receives. */
+  appTable(names: readonly string[], atMs: number): void {
+    const listed = new Set(names);
+    for (const member of this.#members.others()) {
+      if (member.state !== 'alive') continue;
+      // A member that gossip no longer mentions may have died while the fence was down.
+      const wasOffered = member.lastSeenMs > (this.#history.get('refusal', member)?.lastMs ?? 0);
+      if (listed.has(member.name)) this.#history.succeed('refusal', member, atMs);
+      else if (wasOffered && atMs - member.stateSinceMs >= MERGED_WITHIN_MS)
+        this.#history.fail('refusal', member, atMs, undefined);
+    }
+  }
+}

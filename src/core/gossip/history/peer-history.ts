@@ -1,0 +1,218 @@
+/**
+ * The record of what has failed with each peer. The health signals and the findings about reachability are derived from
+ * it. It feeds no decision.
+ */
+import { BoundedTable } from '../bounded.ts';
+import { endpointKey } from '../gossip.ts';
+import { isAliveOrSuspect, type MemberView } from '../members.ts';
+import { type FailureDetails, type FailureKind, SERIES_RULES, type SeriesRule } from './kinds.ts';
+
+/** The limit for each kind of failure. A few peers are enough to make a signal bad, so the oldest are dropped. */
+export const TRACKED_PEERS_MAX = 1_024;
+
+/** A longer time between two reviews means that the fence's process was stalled. */
+export const BLIND_AFTER_MS = 10_000;
+/** A member that is stopping can still send gossip for a while after its connections have begun to fail. */
+const STOPPING_MS = 15_000;
+/** A member that is down is declared dead sooner than this. One that stays alive for longer is reached by others. */
+const DECLARED_DEAD_MS = 45_000;
+/** A member that was declared dead may still refute that for this long after its last sign of life. */
+const MAY_REFUTE_MS = 60_000;
+
+/** Without a port, it stands for any member at the address. */
+export interface PeerKey {
+  readonly address: string;
+  readonly port?: number | undefined;
+}
+
+/** The failures of one kind with one peer, without a success in between. */
+export interface FailureSeries<Kind extends FailureKind = FailureKind> extends PeerKey {
+  readonly firstMs: number;
+  readonly lastMs: number;
+  readonly count: number;
+  readonly detail: FailureDetails[Kind];
+  /** The time of the failure that made the series lasting. */
+  readonly lastingMs: number | undefined;
+  /** The peer, as of the last review. */
+  readonly member: PeerMember | undefined;
+  /** The peer's last sign of life, as of the last review. */
+  readonly lifeMs: number;
+}
+
+export type PeerMember = Pick<
+  MemberView,
+  'name' | 'address' | 'port' | 'state' | 'stateSinceMs' | 'incarnation' | 'lastHeardMs'
+>;
+
+export interface KnownPeers {
+  /** Returns undefined if the member is foreign, or if its pod is terminating. */
+  memberAt(peer: PeerKey): PeerMember | undefined;
+  /** Whether DNS or the API server lists the address, and an app should gossip there. */
+  isExpected(address: string): boolean;
+}
+
+type Entry = { -readonly [Field in keyof FailureSeries]: FailureSeries[Field] } & {
+  /** When the last failure that counted occurred. */
+  attemptMs: number;
+  /** Whether the member is known to have been running in spite of the failures. */
+  wasRunning: boolean;
+};
+
+export class PeerHistory {
+  readonly #tables = new Map<FailureKind, BoundedTable<Entry>>();
+  /** When each kind of attempt last succeeded with any peer. */
+  readonly #succeededMs = new Map<FailureKind, number>();
+  #reviewedMs: number | undefined;
+
+  /** Failures that are not `isProtected` cannot displace those that are. */
+  fail<Kind extends FailureKind>(
+    kind: Kind,
+    peer: PeerKey,
+    atMs: number,
+    detail: FailureDetails[Kind],
+    isProtected = false,
+  ): void {
+    // The fence's own stall may have caused the failure.
+    if (this.#wasBlindUntil(atMs)) return;
+    const rule = SERIES_RULES[kind];
+    const table = this.#tableOf(kind);
+    const known = table.get(keyOf(peer));
+    const series = known !== undefined && !hasLapsed(known, rule, atMs) ? known : newEntry(peer, atMs);
+    if (atMs - series.attemptMs >= (rule.attemptMs ?? 0)) {
+      series.count++;
+      series.attemptMs = atMs;
+    }
+    series.lastMs = atMs;
+    series.detail = detail;
+    const wasRunning = !rule.needsRunningPeer || series.wasRunning;
+    if (wasRunning && series.count >= rule.count && atMs - series.firstMs >= rule.spanMs) series.lastingMs ??= atMs;
+    table.put(keyOf(peer), series, isProtected);
+  }
+
+  succeed(kind: FailureKind, peer: PeerKey, atMs: number): void {
+    this.#succeededMs.set(kind, atMs);
+    this.forget(kind, peer);
+  }
+
+  /** Ends the series with `peer` without a success, or with every peer if none is given. */
+  forget(kind: FailureKind, peer?: PeerKey): void {
+    const table = this.#tableOf(kind);
+    if (peer === undefined) table.prune(() => true);
+    else if (table.size > 0) table.delete(keyOf(peer));
+  }
+
+  get<Kind extends FailureKind>(kind: Kind, peer: PeerKey): FailureSeries<Kind> | undefined {
+    return this.#tableOf(kind).get(keyOf(peer)) as FailureSeries<Kind> | undefined;
+  }
+
+  all<Kind extends FailureKind>(kind: Kind): readonly FailureSeries<Kind>[] {
+    return this.#tableOf(kind).values() as FailureSeries[] as FailureSeries<Kind>[];
+  }
+
+  lasting<Kind extends FailureKind>(kind: Kind): readonly FailureSeries<Kind>[] {
+    return this.all(kind).filter(({ lastingMs }) => lastingMs !== undefined);
+  }
+
+  /**
+   * In a large ring, the app rarely tries the same member twice. So this also returns the series with different members
+   * that are lasting if they are taken together. Only those for which `counts` is true are combined, and only as far as
+   * no attempt with any peer has succeeded since.
+   */
+  lastingTogether<Kind extends FailureKind>(
+    kind: Kind,
+    counts: (series: FailureSeries<Kind>) => boolean = () => true,
+  ): readonly FailureSeries<Kind>[] {
+    const rule = SERIES_RULES[kind];
+    const succeededMs = this.#succeededMs.get(kind) ?? 0;
+    const recent = this.all(kind).filter((series) => series.lastMs > succeededMs && counts(series));
+    const times = recent.flatMap(({ firstMs, lastMs }) => (firstMs > succeededMs ? [firstMs, lastMs] : lastMs));
+    const count = recent.reduce((sum, series) => sum + (series.firstMs > succeededMs ? series.count : 1), 0);
+    const areLasting =
+      recent.length > 1 && count >= rule.count && Math.max(...times) - Math.min(...times) >= rule.spanMs;
+    return [...new Set([...this.lasting(kind), ...(areLasting ? recent : [])])];
+  }
+
+  /** Ends the series that are over. Call it every few seconds. It calls `peers` only if anything has failed. */
+  review(nowMs: number, peers: KnownPeers): void {
+    const wasBlind = this.#wasBlindUntil(nowMs);
+    this.#reviewedMs = nowMs;
+    for (const [kind, table] of this.#tables) {
+      const rule = SERIES_RULES[kind];
+      table.prune((series) => {
+        // The time in which the fence saw nothing neither makes a series lasting nor ends a lasting one.
+        if (wasBlind) return series.lastingMs === undefined;
+        const member = peers.memberAt(series);
+        if (rule.about !== 'address' && !isSameMember(series, member)) return true;
+        recordLife(series, rule, member, nowMs);
+        return isMemberGone(series, rule, nowMs) || hasEnded(series, rule, peers, nowMs);
+      });
+    }
+  }
+
+  #wasBlindUntil(atMs: number): boolean {
+    return atMs - (this.#reviewedMs ?? atMs) > BLIND_AFTER_MS;
+  }
+
+  #tableOf(kind: FailureKind): BoundedTable<Entry> {
+    let table = this.#tables.get(kind);
+    if (table === undefined) {
+      table = new BoundedTable(TRACKED_PEERS_MAX);
+      this.#tables.set(kind, table);
+    }
+    return table;
+  }
+}
+
+function keyOf({ address, port }: PeerKey): string {
+  return port === undefined ? address : endpointKey(address, port);
+}
+
+function newEntry({ address, port }: PeerKey, atMs: number): Entry {
+  return {
+    address,
+    port,
+    firstMs: atMs,
+    lastMs: atMs,
+    attemptMs: Number.NEGATIVE_INFINITY,
+    count: 0,
+    detail: undefined,
+    lastingMs: undefined,
+    member: undefined,
+    lifeMs: 0,
+    wasRunning: false,
+  };
+}
+
+/** A member that has restarted under the same name has a lower incarnation number. */
+function isSameMember({ member: before }: Entry, member: PeerMember | undefined): boolean {
+  if (member === undefined || before === undefined) return member !== undefined;
+  return member.name === before.name && member.incarnation >= before.incarnation;
+}
+
+/** A sign of life is a frame from the member, or a higher incarnation number, which only the member itself can set. */
+function recordLife(series: Entry, rule: SeriesRule, member: PeerMember | undefined, nowMs: number): void {
+  const isAlive = member?.state === 'alive';
+  const hasRefuted = isAlive && member.incarnation > (series.member ?? member).incarnation;
+  series.member = member;
+  series.lifeMs = hasRefuted ? nowMs : Math.max(series.lifeMs, member?.lastHeardMs ?? 0);
+  const hasStayedAlive = isAlive && rule.about === 'alive member' && nowMs - series.firstMs >= DECLARED_DEAD_MS;
+  series.wasRunning ||= hasStayedAlive || series.lifeMs - series.firstMs >= STOPPING_MS;
+}
+
+function isMemberGone({ member, lifeMs }: Entry, { about }: SeriesRule, nowMs: number): boolean {
+  if (about === 'address' || member === undefined || isAliveOrSuspect(member)) return false;
+  if (about === 'alive member' || member.state === 'left') return true;
+  return nowMs - Math.max(lifeMs, member.stateSinceMs) > MAY_REFUTE_MS;
+}
+
+function hasLapsed({ lastingMs, lastMs }: Entry, { pauseMs }: SeriesRule, nowMs: number): boolean {
+  return lastingMs === undefined && nowMs - lastMs > pauseMs;
+}
+
+function hasEnded(series: Entry, rule: SeriesRule, peers: KnownPeers, nowMs: number): boolean {
+  const pauseEndMs = series.lastMs + rule.pauseMs;
+  if (nowMs <= pauseEndMs) return false;
+  if (series.lastingMs === undefined || rule.endsWith === 'pause') return true;
+  if (rule.endsWith === 'success only') return false;
+  return series.lifeMs > pauseEndMs || (rule.about === 'address' && !peers.isExpected(series.address));
+}

@@ -1,0 +1,18 @@
+/** Reviews a gossip view's history of failures, as a fence does. */
+import type { KnownPeers } from '../../../../src/core/gossip/history/peer-history.ts';
+import type { GossipView } from '../../../../src/core/gossip/view.ts';
+
+const REVIEW_EVERY_MS = 5_000;
+
+/** Reviews the history at `toMs`, and every few seconds before that. */
+export function reviewUntil(gossip: GossipView, fromMs: number, toMs: number): void {
+  let nowMs = fromMs;
+  const peers: KnownPeers = {
+    memberAt: ({ address }) => gossip.members(nowMs).find((member) => member.address === address),
+    isExpected: () => false,
+  };
+  do {
+    nowMs = Math.min(nowMs + REVIEW_EVERY_MS, toMs);
+    gossip.history.review(nowMs, peers);
+  } while (nowMs < toMs);
+}
