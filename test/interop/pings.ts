@@ -2,6 +2,7 @@
 import { chmodSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { build } from 'esbuild';
+import { LARGE_PING_BYTES } from '../../src/control/health/failure-probes.ts';
 import type { MemberTransport } from '../../src/control/probe/member-stream.ts';
 import type { Host, Lab } from '../lab/lab.ts';
 
@@ -23,7 +24,17 @@ export interface PingOrder {
   };
   /** The address that a listen fence would be bound to; without it the asker is a transparent fence on port 7946. */
   readonly listen?: string;
-  readonly targets: readonly { readonly name?: string; readonly address: string; readonly port: number }[];
+  readonly targets: readonly {
+    readonly name?: string;
+    readonly address: string;
+    readonly port: number;
+    readonly paddedBytes?: number;
+  }[];
+}
+
+/** Returns the order with pings of the size that stands in for a failed push/pull. */
+export function withLargePings(order: PingOrder): PingOrder {
+  return { ...order, targets: order.targets.map((target) => ({ ...target, paddedBytes: LARGE_PING_BYTES })) };
 }
 
 /** What became of the pings of one target: datagram (`none`: the transport has none) and connection. */

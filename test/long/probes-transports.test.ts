@@ -6,7 +6,7 @@ import { ALERTMANAGER_PORT } from '../interop/alertmanagers.ts';
 import { buildAlertmanager, buildKv, buildMember } from '../interop/build.ts';
 import { FOREIGN_LABEL, LABEL, moveTo, startMember } from '../interop/members.ts';
 import { GOSSIP_PORT, type Peer, startPeer } from '../interop/peers.ts';
-import { createAsker, type Pinged } from '../interop/pings.ts';
+import { createAsker, type Pinged, withLargePings } from '../interop/pings.ts';
 import { createAuthority } from '../lab/certificates.ts';
 import type { Fence } from '../lab/fence.ts';
 import { createLab, type Host, type Lab } from '../lab/lab.ts';
@@ -70,6 +70,7 @@ t.test('dskit', { skip }, async (t) => {
     [TAKES, TAKES, DROPS, DROPS, DROPS],
     'own; verification disabled; another; none; fence at observe',
   );
+  t.strictSame(await ask(asker, withLargePings({ ...order, targets })), answers, 'the same for large pings');
   takers.forEach((peer, i) => {
     t.strictSame(complaints(peer, marks[i] as number), [], `${peer.name} complains of nothing`);
   });
@@ -82,6 +83,7 @@ t.test('dskit', { skip }, async (t) => {
     await moveTo(stage, new Map([[fenced, fence]]));
     t.strictSame(await ask(asker, { ...order, targets: [targetOf(behind)] }), [TAKES], `its fence at ${stage}`);
   }
+  t.strictSame(await ask(asker, withLargePings({ ...order, targets: [targetOf(behind)] })), [TAKES], 'a large ping');
 });
 
 /** A certificate for every host, one for the fences, and one for the asker. */
@@ -213,6 +215,12 @@ t.test('encrypted gossip', { skip }, async (t) => {
   const marks = peers.map(({ process }) => process.mark());
   const resealed = await ask(asker, { ...order, keys, reseal: true });
   t.strictSame(resealed, [yes, yes, no], 'sealed as a native member seals: a fence without keys cannot translate');
+  const large = await ask(asker, withLargePings({ ...order, keys, reseal: true }));
+  t.strictSame(
+    large.map(([, stream]) => stream),
+    [yes[1], yes[1], no[1]],
+    'the same for large pings over TCP',
+  );
   t.strictSame(complaints(peers[0] as Peer, marks[0] as number), [], 'the native member complains of nothing');
   t.strictSame(complaints(peers[1] as Peer, marks[1] as number), [], 'nor does the one behind a fence with keys');
   t.not(complaints(peers[2] as Peer, marks[2] as number).length, 0, 'the one that could not open it does');

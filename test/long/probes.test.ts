@@ -3,7 +3,7 @@ import t from 'tap';
 import { buildMember, LABEL_VERSIONS } from '../interop/build.ts';
 import { FOREIGN_LABEL, joinRing, LABEL, moveTo, startMember } from '../interop/members.ts';
 import { GOSSIP_PORT, type Peer } from '../interop/peers.ts';
-import { createAsker, type Pinged, type PingOrder } from '../interop/pings.ts';
+import { createAsker, type Pinged, type PingOrder, withLargePings } from '../interop/pings.ts';
 import { SERF_PORT, startAgent } from '../interop/serf-agents.ts';
 import type { Fence } from '../lab/fence.ts';
 import { createLab, type Host } from '../lab/lab.ts';
@@ -66,6 +66,12 @@ t.test('bare members', { skip }, async (t) => {
       { name: 'somebody else', address: first.host.ipv6, port: GOSSIP_PORT + 1 },
     ],
   });
+  const behindFence = { name: fencedSerf.name, address: fencedSerf.host.ipv4, port: SERF_PORT };
+  const large = await ask(
+    asker,
+    withLargePings({ label: LABEL, listen: '::', targets: [...natives.map(target), behindFence] }),
+  );
+  t.strictSame(new Set(large.map(([, stream]) => stream)), new Set([TAKES[1]]), 'large pings are answered over TCP');
   natives.forEach((peer, i) => {
     t.strictSame(answers[i], TAKES, `${peer.name} answers`);
     t.strictSame(complaints(peer, marks[i] as number), [], `${peer.name} complains of nothing`);

@@ -14,7 +14,7 @@ const PINGED_AT_ONCE = 8;
 /** A connection that carries a ping and its ack is smaller than this. */
 export const SMALL_EXCHANGE_BYTES = 400;
 /** The size of a ping that stands in for a larger exchange. It fills a jumbo frame. */
-const LARGE_PING_BYTES = 9_000;
+export const LARGE_PING_BYTES = 9_000;
 /**
  * A ping is only similar to the app's exchanges, so its success counts only after the app has had this long to fail
  * again. That covers two of Alertmanager's push/pull intervals.

@@ -13,14 +13,12 @@ export function memberSymptoms(
   history: PeerHistory,
   memberByName: MemberByName,
   nowMs: number,
-): Pick<
-  Symptoms,
-  'refused' | 'flapping' | 'wronglySuspected' | 'unreachable' | 'failingPeers' | 'retriedPings' | 'withoutDatagrams'
-> {
+): Omit<Symptoms, 'absent' | 'recurringAbsences' | 'justReturned' | 'failedJoins' | 'blocked'> {
   // A rolling restart makes one member after another refuse or reset connections, so only stalls are combined.
   const failing = history.lastingTogether('exchange', ({ detail }) => detail.result === 'stalled');
   return {
     refused: membersOf(history.lasting('refusal'), () => ({})),
+    rejoined: membersOf(history.lasting('repeatedJoin'), () => ({})),
     flapping: history.lasting('suspicion').flatMap((series) => flappingOf(series, memberByName, nowMs) ?? []),
     wronglySuspected: wronglySuspected(history, nowMs),
     unreachable: membersOf(history.lasting('dial'), ({ cause }) => ({ result: 'unreachable' as const, cause })),

@@ -366,6 +366,7 @@ export class GossipView {
   pushPull(source: FrameSource, { join, userStateBytes, compressedBytes }: PushPullHeader): void {
     if (join) this.openJoins.join(source);
     if (!isOwnGossip(source)) return;
+    if (join) this.#failures.join(source);
     this.#merge.ownTable(source.atMs);
     if (!isFromPeer(source)) this.#appStateSize = { atMs: source.atMs, bytes: userStateBytes, compressedBytes };
   }

@@ -175,6 +175,7 @@ export function fenceState(change: StateChange = {}): { readonly fence: FenceSta
       read: () => ({
         absent: [],
         refused: [],
+        rejoined: [],
         flapping: [],
         unreachable: [],
         withoutDatagrams: [],

@@ -399,8 +399,9 @@ t.test('a fence ping is a ping with a mark in front', async (t) => {
 t.test('any fence ping reads as a ping, and harms nobody', async (t) => {
   t.doesNotThrow(() =>
     fc.assert(
-      fc.property(probe, ({ seqNo, node }) => {
-        const bytes = encodeFencePing({ seqNo, node });
+      fc.property(probe, fc.constantFrom(undefined, 0, 9_000), ({ seqNo, node }, paddingBytes) => {
+        const bytes = encodeFencePing({ seqNo, node, paddingBytes });
+        if (bytes.length < (paddingBytes ?? 0)) throw new Error('not padded');
         const message = { type: 'ping', SeqNo: seqNo, Node: node, ...NOTHING } as const;
         const decoded = decodeMessage(bytes);
         deepStrictEqual(decoded, { ok: true, value: message });

@@ -56,6 +56,7 @@ t.test('a ring is healthy only if every signal is good', async (t) => {
     [{ symptoms: { recurringAbsences: [PEER] } }, 'members_suspected', 'stability bad'],
     [{ symptoms: { wronglySuspected: [PEER] } }, 'signal_unknown', 'stability unknown'],
     [{ symptoms: { refused: [PEER] } }, 'members_absent', 'members bad'],
+    [{ symptoms: { rejoined: [{ ...PEER, sinceMs: NOW_MS - 62_000 }] } }, 'health_unknown', 'members unknown'],
     [blocked(true), 'member_blocked', 'harm bad'],
     [blocked(false), 'joiner_blocked', 'harm unknown'],
     [{ path: { whyTaken: () => 'a mesh intercepts the port' } }, 'gossip_unfenced', 'coverage bad'],
@@ -112,6 +113,25 @@ t.test('failing gossip behind an unverified label mode may be our fault', async 
   t.strictSame(await withModes(STALLS, 'own'), ['exchanges bad', 'harm unknown']);
   t.strictSame(await withModes(STALLS, 'none'), ['exchanges bad']);
   t.strictSame(await withModes({}, 'own'), []);
+});
+
+t.test('failing gossip with an unlabelled member may be our fault, if we add the cluster label', async (t) => {
+  const harmAt = async (stage: 'accept' | 'label', change: StateChange, hasFence = false) => {
+    const fence = changed(fedFence({ stage }), change);
+    const seen = fence.adoption.evidence.situation();
+    const unlabelled = { count: 1, sinceMs: NOW_MS, lastMs: NOW_MS };
+    const evidence = seen.evidence.map((row) =>
+      row.name === PEER.name ? { ...row, unlabelled, fence: hasFence ? row.fence : undefined } : row,
+    );
+    const ring = await ringAt(changed(fence, { adoption: { evidence: { situation: () => ({ ...seen, evidence }) } } }));
+    return ring.signals?.find(({ name }) => name === 'harm')?.state;
+  };
+  const otherStalls = { symptoms: { failingPeers: [{ ...PEER, name: 'prod-1', result: 'stalled' }] } } as const;
+  t.equal(await harmAt('label', STALLS), 'unknown');
+  t.equal(await harmAt('accept', STALLS), 'good');
+  t.equal(await harmAt('label', STALLS, true), 'good', 'it has a fence');
+  t.equal(await harmAt('label', otherStalls), 'good', 'another member fails');
+  t.equal(await harmAt('label', {}), 'good');
 });
 
 t.test('a bad signal says what was seen, between whom, since when, and what to check', async (t) => {

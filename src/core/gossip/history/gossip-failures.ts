@@ -27,6 +27,17 @@ export class GossipFailures {
       this.#history.succeed('lostDatagram', { address: source.peer.address }, source.atMs);
   }
 
+  /**
+   * Records the start of a join. An app whose joins fail may still learn the members from other gossip. But some apps
+   * also repeat successful joins. So a series begins only while the app is refusing what it receives.
+   */
+  join({ direction, answer, peer, atMs }: FrameSource): void {
+    if (direction !== 'outbound' || answer) return;
+    const history = this.#history;
+    if (history.get('repeatedJoin', peer) !== undefined || history.all('refusal').some(({ count }) => count > 1))
+      history.fail('repeatedJoin', peer, atMs, undefined);
+  }
+
   /** Call it before `Members` applies the message. */
   message(source: FrameSource, message: Message): void {
     const { direction, kind, transport, atMs } = source;

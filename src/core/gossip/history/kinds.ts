@@ -13,6 +13,8 @@ export interface FailureDetails {
   readonly exchange: { readonly result: ExchangeFailure; readonly bytes: number };
   /** The app opened a connection while it knew no other member. */
   readonly join: { readonly result: ExchangeResult | 'unreachable'; readonly cause?: string };
+  /** The app joined an alive member again, without a pause since it refused a response. */
+  readonly repeatedJoin: undefined;
   /** The app retried a ping over TCP, because no ack arrived in time over UDP. */
   readonly retriedPing: undefined;
   /** Such a ping was answered. The next datagram from the peer ends the series. */
@@ -100,6 +102,8 @@ export const SERIES_RULES: Readonly<Record<FailureKind, SeriesRule>> = {
   },
   // Many apps try to join only once.
   join: { count: 1, spanMs: 0, about: 'address', pauseMs: Number.POSITIVE_INFINITY, endsWith: 'success only' },
+  // Serf and Consul retry a failed join every 30 s by default.
+  repeatedJoin: { count: 3, spanMs: SLOW_MOMENT_MS, about: 'alive member', pauseMs: 45_000, endsWith: 'contact' },
   retriedPing: { count: 8, spanMs: SLOW_MOMENT_MS, about: 'alive member', pauseMs: 20_000, endsWith: 'contact' },
   // A link that is merely lossy drops some datagrams, but not all.
   lostDatagram: { count: 4, spanMs: 20_000, about: 'alive member', pauseMs: 30_000, endsWith: 'success only' },
@@ -115,8 +119,16 @@ export const SERIES_RULES: Readonly<Record<FailureKind, SeriesRule>> = {
     pauseMs: 120_000,
     endsWith: 'contact',
   },
-  // In the largest rings, the app sends its table only every few minutes.
-  refusal: { count: 2, spanMs: TWO_PUSH_PULLS_MS, about: 'alive member', pauseMs: 600_000, endsWith: 'success only' },
+  refusal: {
+    count: 2,
+    spanMs: TWO_PUSH_PULLS_MS,
+    // An app may join several peers at once, before it has merged any response.
+    attemptMs: 4_000,
+    about: 'alive member',
+    // In the largest rings, the app sends its table only every few minutes.
+    pauseMs: 600_000,
+    endsWith: 'success only',
+  },
   rejection: {
     count: 1,
     // By then a new pod has its fence, and DNS has dropped a reassigned address.

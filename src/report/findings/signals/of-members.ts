@@ -31,7 +31,8 @@ export function measureMembers(reading: RingReading): Measurement {
   const absent = seenBy(reading, ({ absent }) => absent).filter(({ address }) => missing.has(address));
   const lasting = absent.filter(({ sinceMs }) => reading.nowMs - sinceMs >= ABSENT_AFTER_MS);
   const reported = lasting.length > 0 ? lasting : absent;
-  if (reported.length === 0) return measureUnlistedFailures(reading) ?? measureReturns(reading);
+  if (reported.length === 0)
+    return measureUnlistedFailures(reading) ?? measureRepeatedJoins(reading) ?? measureReturns(reading);
   const described = describePeers(reading, reported);
   const text = `Not alive in the member table of ${nameList(reported.map(({ app }) => app))}: ${nameList(described.peers)}.`;
   return { state: lasting.length > 0 ? 'bad' : 'unknown', text, ...described };
@@ -71,6 +72,16 @@ function measureUnlistedFailures(reading: RingReading): Measurement | undefined 
   if (failed.length <= newcomers.length) return undefined;
   const described = describePeers(reading, failed);
   const text = `Declared dead without leaving the ring: ${nameList(described.peers)}. Without admit.dns or admit.pods, the fence cannot tell a removed member from an unreachable one.`;
+  return { state: 'unknown', text, ...described };
+}
+
+/** Only the app knows whether its latest join has succeeded, so this leaves the signal unknown. */
+function measureRepeatedJoins(reading: RingReading): Measurement | undefined {
+  const rejoined = seenBy(reading, ({ rejoined }) => rejoined);
+  if (rejoined.length === 0) return undefined;
+  const described = describePeers(reading, rejoined);
+  const apps = nameList(rejoined.map(({ app }) => app).sort());
+  const text = `${apps} keeps joining ${nameList(described.peers)}, so its joins may be failing. Look in its log.`;
   return { state: 'unknown', text, ...described };
 }
 

@@ -35,10 +35,10 @@ function measureUnfencedRingPort({ members, unfencedPorts }: RingReading): Measu
 
 /** A fence on the wrong port sees the same as the fence of an idle pod: nothing. */
 function measureUnconfirmedPort({ fences }: RingReading): Measurement {
-  const port = fences.find(({ isPortUnconfirmed }) => isPortUnconfirmed)?.port;
-  if (port === undefined) return GOOD;
-  const text = `Nothing listens on port ${port}, and no other fence is known to see gossip on that port. If the app gossips on another port, it bypasses the fence: correct transparent.port.`;
-  return { state: 'unknown', text };
+  const fence = fences.find(({ isPortUnconfirmed }) => isPortUnconfirmed);
+  if (fence === undefined) return GOOD;
+  const text = `Nothing listens on port ${fence.port}, and no other fence is known to see gossip on that port. If the app gossips on another port, it bypasses the fence: correct transparent.port.`;
+  return { state: 'unknown', text, sinceMs: fence.startedMs };
 }
 
 /** The leader adds the nodes that do not respond to it (`node_silent`). */

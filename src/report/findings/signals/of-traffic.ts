@@ -2,10 +2,11 @@
 import { guardsOutbound } from '../../../control/fence/state.ts';
 import type { FailedConnection } from '../../../control/health/symptoms.ts';
 import { REASON_SENTENCES } from '../../../core/policy/reason.ts';
+import { isBelow } from '../../../core/policy/stage.ts';
 import { escapeText } from '../../../core/protocol/codec/text.ts';
 import { unreachableMembers } from '../of-reachability.ts';
-import { possiblyForeignNames, type RingReading } from '../reading.ts';
-import { nameList } from '../words.ts';
+import { possiblyForeignNames, type RingReading, whoAt } from '../reading.ts';
+import { nameList, sentences } from '../words.ts';
 import { activeFences, describePeers, GOOD, seenBy, whyGossipUnread } from './observations.ts';
 import { measureMembers, measureStability } from './of-members.ts';
 import { isInDoubt, type Measurement } from './signal.ts';
@@ -108,14 +109,33 @@ function measureRejectedJoins(reading: RingReading): Measurement | undefined {
   return { state: 'unknown', text, sinceMs: describePeers(reading, rejected).sinceMs };
 }
 
-/** A fence also blocks gossip if it rewrites it to a form that the app drops. The fence cannot see those drops. */
+/** A fence also blocks gossip if it rewrites it to a form that an app drops. The fence cannot see those drops. */
 function measureRewrites(reading: RingReading): Measurement {
-  const fences = activeFences(reading).flatMap(({ config, hasUnverifiedLabelMode }) =>
+  const fences = activeFences(reading);
+  const unverified = fences.flatMap(({ config, hasUnverifiedLabelMode }) =>
     hasUnverifiedLabelMode ? config.name : [],
   );
-  if (fences.length === 0) return GOOD;
-  const doubt = [measureMembers(reading), measureExchanges(reading), measureStability(reading)].find(isInDoubt);
-  if (doubt === undefined) return GOOD;
-  const text = `The fence ${nameList(fences)} rewrites the cluster label because of app.takes, which it cannot verify. If that setting is wrong, the app drops its peers' gossip.`;
-  return { state: 'unknown', text, sinceMs: doubt.sinceMs ?? reading.nowMs };
+  const unlabelled = fences.some(({ stage }) => !isBelow(stage, 'label')) ? unlabelledMembers(reading) : [];
+  if (unverified.length + unlabelled.length === 0) return GOOD;
+  const doubts = [measureMembers(reading), measureExchanges(reading), measureStability(reading)].filter(isInDoubt);
+  const affected = unlabelled.filter((who) => doubts.some(({ peers = [] }) => peers.includes(who)));
+  if (doubts.length === 0 || unverified.length + affected.length === 0) return GOOD;
+  const text = sentences(
+    unverified.length > 0 &&
+      `The fence ${nameList(unverified)} rewrites the cluster label because of app.takes, which it cannot verify. If that setting is wrong, the app drops its peers' gossip.`,
+    affected.length > 0 &&
+      `Ringfence adds the cluster label to gossip for ${nameList(affected)}, whose own gossip has none. Without a fence on its gossip port, such a member drops labelled gossip.`,
+  );
+  return { state: 'unknown', text, sinceMs: doubts[0]?.sinceMs ?? reading.nowMs };
+}
+
+/** Returns the members that send gossip without the cluster label, and are not known to have a fence. */
+function unlabelledMembers(reading: RingReading): string[] {
+  const members = reading.members.filter(
+    ({ directEvidence: seen }) => seen?.unlabelled !== undefined && seen.fence?.outcome !== 'fence',
+  );
+  return whoAt(
+    reading,
+    members.map(({ member }) => member),
+  );
 }

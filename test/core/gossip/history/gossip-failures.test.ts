@@ -248,3 +248,20 @@ t.test('a table shows no refusal if gossip has not offered the member, or if it 
   };
   t.strictSame([refusedAfter(true, 3), refusedAfter(false, 3), refusedAfter(true, 4)], [['m-1'], [], []]);
 });
+
+t.test('an app that keeps joining is reported if it began by refusing the responses', async (t) => {
+  /** Its first `refusedJoins` requests lack m-2. */
+  const rejoinedAfter = (refusedJoins: number, change: object = {}) => {
+    const { gossip, at, hear, pass, sendTable, names } = ring();
+    pass(10);
+    for (let i = 0; i < 8; i++) {
+      hear(alive('m-2', addressOf(2)));
+      gossip.pushPull(appFrame({ ...at(), kind: 'stream', ...change }), { join: true, nodes: 1, userStateBytes: 0 });
+      sendTable(i < refusedJoins ? [1, 3, 4] : HOSTS);
+    }
+    return names('rejoined');
+  };
+  t.strictSame(rejoinedAfter(2), ['m-1']);
+  t.strictSame(rejoinedAfter(1), [], 'it has restarted, and repeats its joins on purpose');
+  t.strictSame(rejoinedAfter(2, { direction: 'inbound' }), [], 'the peer keeps joining');
+});
