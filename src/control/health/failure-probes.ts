@@ -16,8 +16,8 @@ export const SMALL_EXCHANGE_BYTES = 400;
 /** The size of a ping that stands in for a larger exchange. It fills a jumbo frame. */
 export const LARGE_PING_BYTES = 9_000;
 /**
- * A ping is only similar to the app's exchanges, so its success counts only after the app has had this long to fail
- * again. That covers two of Alertmanager's push/pull intervals.
+ * A ping is not a push/pull, and its ack does not go to the gossip port. So its success counts only after the app has
+ * had this long to fail again, which covers two of Alertmanager's push/pull intervals.
  */
 export const APP_RETRIES_WITHIN_MS = 130_000;
 
@@ -78,10 +78,11 @@ export class FailureProbes {
     const exchanges = history
       .all('exchange')
       .filter(({ lastingMs, lastMs }) => lastingMs !== undefined || nowMs - lastMs < APP_RETRIES_WITHIN_MS);
+    const datagrams = history.lasting('lostDatagram').filter(({ lastMs }) => nowMs - lastMs >= APP_RETRIES_WITHIN_MS);
     return [
       ...probesOf(history.all('dial'), (...args) => this.#repeatDial(...args)),
       ...probesOf(exchanges, (...args) => this.#repeatExchange(...args)),
-      ...probesOf(history.lasting('lostDatagram'), (...args) => this.#repeatDatagram(...args)),
+      ...probesOf(datagrams, (...args) => this.#repeatDatagram(...args)),
     ];
   }
 

@@ -90,9 +90,11 @@ t.test('a large ping clears failed push/pulls only after the app has had time to
   t.notOk(await pass(RETRIES_S + 10));
 });
 
-t.test('an answered UDP ping clears lost datagrams', async (t) => {
-  const { state, fail, pass } = scene('lostDatagram', undefined, STALLED);
-  t.strictSame([await pass(30, fail), await pass(600)], [true, true]);
+t.test('an answered UDP ping clears lost datagrams, unless the app keeps losing them', async (t) => {
+  const { state, fail, pass } = scene('lostDatagram', undefined, ANSWERED);
+  t.ok(await pass(600, fail));
+  state.small = STALLED;
+  t.ok(await pass(600));
   state.small = ANSWERED;
   t.notOk(await pass(10));
 });
