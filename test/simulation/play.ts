@@ -118,6 +118,8 @@ class RoundPlayer {
     const { world, rings } = this.#cluster;
     world.log('scene', `round: ${printSceneRound(this.#round)}`);
     for (const ring of rings) ring.startRound();
+    // The round's first operation may replace the stage that the rings are still at.
+    this.#cluster.recordStages();
     const watch = new ReportWatch(this.#cluster, this.#round);
     void watch.run();
     const judged = await this.#performAndJudge();
