@@ -1,7 +1,6 @@
 /** Connects the history of failures and the symptoms derived from it (control/health) to one fence. */
 
-import { endpointKey } from '../../core/gossip/gossip.ts';
-import { type KnownPeers, PeerHistory, type PeerMember } from '../../core/gossip/history/peer-history.ts';
+import { historyKey, type KnownPeers, PeerHistory, type PeerMember } from '../../core/gossip/history/peer-history.ts';
 import { isAliveOrSuspect } from '../../core/gossip/members.ts';
 import { ringIdOf } from '../../inputs/config/resolve.ts';
 import type { FailedDial, FinishedExchange, Rejection } from '../../proxy/contract.ts';
@@ -103,15 +102,15 @@ export class SymptomWatch {
   #knownPeers(nowMs: number): KnownPeers {
     let members: ReadonlyMap<string, PeerMember> | undefined;
     return {
-      memberAt: ({ address, port }) => {
+      memberAt: (peer) => {
         members ??= this.#stayingMembers(nowMs);
-        return members.get(port === undefined ? address : endpointKey(address, port));
+        return members.get(historyKey(peer));
       },
       isExpected: (address) => this.#isMissing(address, nowMs),
     };
   }
 
-  /** Indexes the members by address, and by address and port. An alive member takes precedence over its predecessor. */
+  /** Indexes the members by name, and by address and port. An alive member takes precedence over its predecessor. */
   #stayingMembers(nowMs: number): ReadonlyMap<string, PeerMember> {
     const { identity, evidence } = this.#adoption;
     const { env, inspection } = this.#parts;
@@ -122,8 +121,12 @@ export class SymptomWatch {
       .sort((a, b) => Number(isAliveOrSuspect(a)) - Number(isAliveOrSuspect(b)) || a.lastSeenMs - b.lastSeenMs);
     const app = inspection.gossip?.member(inspection.gossip.app() ?? '');
     if (app !== undefined) members.push({ ...app, lastHeardMs: nowMs });
-    const keysOf = ({ address, port }: PeerMember) => [address, endpointKey(address, port)];
-    return new Map(members.flatMap((member) => keysOf(member).map((key) => [key, member] as const)));
+    const byKey = new Map<string, PeerMember>();
+    for (const member of members) {
+      byKey.set(historyKey(member), member);
+      byKey.set(historyKey({ address: member.address, port: member.port }), member);
+    }
+    return byKey;
   }
 
   #missingMembers(): readonly MissingAddress[] {

@@ -58,8 +58,9 @@ export class AbsentMembers {
   /** An absence also ends if the member is no longer expected, so only the members in `alive` have returned. */
   read(alive: () => readonly Member[], nowMs: number): Pick<Symptoms, 'absent' | 'recurringAbsences' | 'justReturned'> {
     const lasting = this.#history.lasting('absence');
+    const aliveMembers = lasting.length === 0 ? [] : alive();
     const justReturned = lasting.flatMap(({ address, lastMs, detail: { name } }): AffectedPeer | [] => {
-      const member = alive().find((one) => one.address === address && (name === undefined || one.name === name));
+      const member = aliveMembers.find((one) => one.address === address && (name === undefined || one.name === name));
       const sinceMs = this.#absent.has(address) ? nowMs : lastMs;
       return member === undefined ? [] : { name: member.name, address, sinceMs };
     });

@@ -56,8 +56,9 @@ export function blockedPeerOf(
   const { reason, longestPauseMs, hasConnected, isDestination } = detail;
   const isOverdue =
     nowMs - lastMs > BACKOFF_FACTOR_MAX * Math.max(longestPauseMs, SERIES_RULES.rejection.attemptMs ?? 0);
-  // A member that has stopped trying to join is still kept out.
-  if (isOverdue && !isMissing) return undefined;
+  // A member that has stopped trying to join is still kept out, unless the fence would now allow it.
+  const isNowAllowed = reason === 'peer_not_admitted' && isAllowed;
+  if (isOverdue && (!isMissing || isNowAllowed)) return undefined;
   const isAlive = row?.state === 'alive';
   // Two unrelated incidents can hit a member that is otherwise well.
   if (isAlive && (count < 3 || (row.changedMs ?? 0) > lastMs)) return undefined;

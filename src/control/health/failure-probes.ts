@@ -71,19 +71,18 @@ export class FailureProbes {
 
   #probes(nowMs: number): Probe[] {
     const { history } = this.#options;
-    const probesOf = <Kind extends FailureKind>(
-      all: readonly FailureSeries<Kind>[],
-      send: (series: FailureSeries<Kind>, round: PingRound, target: ProbeTarget) => Promise<void>,
-    ): Probe[] => all.map((series) => ({ series, send: (round, target) => send(series, round, target) }));
     const exchanges = history
       .all('exchange')
       .filter(({ lastingMs, lastMs }) => lastingMs !== undefined || nowMs - lastMs < APP_RETRIES_WITHIN_MS);
     const datagrams = history.lasting('lostDatagram').filter(({ lastMs }) => nowMs - lastMs >= APP_RETRIES_WITHIN_MS);
-    return [
-      ...probesOf(history.all('dial'), (...args) => this.#repeatDial(...args)),
-      ...probesOf(exchanges, (...args) => this.#repeatExchange(...args)),
-      ...probesOf(datagrams, (...args) => this.#repeatDatagram(...args)),
-    ];
+    const probes: Probe[] = [];
+    for (const series of history.all('dial'))
+      probes.push({ series, send: (round, target) => this.#repeatDial(series, round, target) });
+    for (const series of exchanges)
+      probes.push({ series, send: (round, target) => this.#repeatExchange(series, round, target) });
+    for (const series of datagrams)
+      probes.push({ series, send: (round, target) => this.#repeatDatagram(series, round, target) });
+    return probes;
   }
 
   async #repeatDial(series: FailureSeries<'dial'>, round: PingRound, target: ProbeTarget): Promise<void> {

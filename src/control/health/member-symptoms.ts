@@ -17,8 +17,8 @@ export function memberSymptoms(
   // A rolling restart makes one member after another refuse or reset connections, so only stalls are combined.
   const failing = history.lastingTogether('exchange', ({ detail }) => detail.result === 'stalled');
   return {
-    refused: membersOf(history.lasting('refusal'), () => ({})),
-    rejoined: membersOf(history.lasting('repeatedJoin'), () => ({})),
+    unmerged: membersOf(history.lasting('unmerged'), () => ({})),
+    repeatedJoins: membersOf(history.lasting('repeatedJoin'), () => ({})),
     flapping: history.lasting('suspicion').flatMap((series) => flappingOf(series, memberByName, nowMs) ?? []),
     wronglySuspected: wronglySuspected(history, nowMs),
     unreachable: membersOf(history.lasting('dial'), ({ cause }) => ({ result: 'unreachable' as const, cause })),

@@ -50,9 +50,9 @@ export interface Symptoms {
   /** The members that are alive again after a lasting absence, but may not stay. */
   readonly justReturned: readonly AffectedPeer[];
   /** The members that gossip reports to the app as alive, but that the app's own table keeps lacking. */
-  readonly refused: readonly AffectedMember[];
+  readonly unmerged: readonly AffectedMember[];
   /** The members that the app keeps joining, although they are alive. */
-  readonly rejoined: readonly AffectedMember[];
+  readonly repeatedJoins: readonly AffectedMember[];
   /** The members that keep being suspected, and keep refuting that. */
   readonly flapping: readonly FlappingMember[];
   /** The running members that the app keeps suspecting. */

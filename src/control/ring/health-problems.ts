@@ -81,7 +81,10 @@ export interface HealthProblems {
 export function healthProblemsOf(fence: FenceState, { withoutDatagrams }: Symptoms, nowMs: number): HealthProblems {
   const { gossip } = fence.inspection;
   const lost = new Set(withoutDatagrams.map(({ address }) => address));
-  const alive = lost.size === 0 ? [] : fence.adoption.evidence.evidence().filter(({ state }) => state === 'alive');
+  const alive =
+    lost.size === 0
+      ? []
+      : fence.adoption.evidence.evidence().filter(({ state, leaving }) => state === 'alive' && !leaving);
   const wrong = gossip?.wrongAddresses.all(nowMs) ?? [];
   const lacksAcks = alive.length > 0 && alive.every(({ address }) => lost.has(address));
   return {

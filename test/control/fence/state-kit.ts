@@ -174,8 +174,8 @@ export function fenceState(change: StateChange = {}): { readonly fence: FenceSta
     symptoms: {
       read: () => ({
         absent: [],
-        refused: [],
-        rejoined: [],
+        unmerged: [],
+        repeatedJoins: [],
         flapping: [],
         unreachable: [],
         withoutDatagrams: [],

@@ -34,6 +34,7 @@ t.test('rejections count while they keep coming', async (t) => {
   t.equal(ongoing(EVERY_5_S, 55).length, 1);
   t.equal(ongoing(EVERY_5_S, 71).length, 0, 'frequent attempts have stopped');
   t.equal(ongoing(EVERY_5_S, 3_600, {}, true).length, 1, 'the member has given up, and is still missing');
+  t.equal(ongoing(EVERY_5_S, 3_600, { reason: 'peer_not_admitted' }, true).length, 0, 'the allowlist has changed');
   t.equal(ongoing([0, 2, 6, 14, 24, 50], 104).length, 1, 'the backoff grows');
   t.equal(ongoing([0, 60], 125).length, 1, 'the next slow attempt is not overdue yet');
   t.equal(ongoing([0, 10, 20, 30], 30).length, 0, 'too short');

@@ -55,8 +55,8 @@ t.test('a ring is healthy only if every signal is good', async (t) => {
     [{ symptoms: { retriedPings: [{ ...PEER, sinceMs: NOW_MS - 62_000 }] } }, 'health_unknown', 'exchanges unknown'],
     [{ symptoms: { recurringAbsences: [PEER] } }, 'members_suspected', 'stability bad'],
     [{ symptoms: { wronglySuspected: [PEER] } }, 'signal_unknown', 'stability unknown'],
-    [{ symptoms: { refused: [PEER] } }, 'members_absent', 'members bad'],
-    [{ symptoms: { rejoined: [{ ...PEER, sinceMs: NOW_MS - 62_000 }] } }, 'health_unknown', 'members unknown'],
+    [{ symptoms: { unmerged: [PEER] } }, 'members_absent', 'members bad'],
+    [{ symptoms: { repeatedJoins: [{ ...PEER, sinceMs: NOW_MS - 62_000 }] } }, 'health_unknown', 'members unknown'],
     [blocked(true), 'member_blocked', 'harm bad'],
     [blocked(false), 'joiner_blocked', 'harm unknown'],
     [{ path: { whyTaken: () => 'a mesh intercepts the port' } }, 'gossip_unfenced', 'coverage bad'],
@@ -152,14 +152,14 @@ t.test('if the cause of a failure is known, its fix replaces the general advice'
   matches(
     t,
     await textFor({ failingPeers: [{ ...PEER, result: 'rejected', reason: 'peer_not_admitted' }] }),
-    /own fence \(peer_not_admitted\).* the allowlist at both ends\.$/,
+    /own fence \(peer_not_admitted\).* UTC\. .*allowlist.* the fence's settings\.$/,
   );
   matches(
     t,
     await textFor({ failedJoins: [{ ...PEER, result: 'unreachable', cause: 'EHOSTUNREACH\n' }] }),
     /could not connect \(EHOSTUNREACH\\[^)]+\).*firewalls/,
   );
-  matches(t, await textFor({ refused: [PEER] }), /table of prod-0.*prod-2.* Look in the log of prod-0 for why/);
+  matches(t, await textFor({ unmerged: [PEER] }), /prod-2.*table of prod-0.* Check the log of prod-0 for gossip/);
 });
 
 t.test('a signal that a finding explains stays bad, and gets no finding of its own', async (t) => {

@@ -9,6 +9,8 @@ import type { PeerHistory } from './peer-history.ts';
 const ACCUSERS_MAX = 8;
 /** An app responds to a push/pull before it merges the request, so its table may lack a member that is this new. */
 const MERGED_WITHIN_MS = 5_000;
+/** memberlist pings each member once per shuffled round, so two pings are less than two average intervals apart. */
+const RETRY_PAUSE = { intervals: 3, minMs: 10_000 } as const;
 
 /** A suspect or dead message, or a row that lists the member as suspect or dead. A row has no `From`. */
 type Accusation = Pick<MessageOf<'suspect'>, 'Node' | 'Incarnation'> & { readonly From?: string };
@@ -34,7 +36,7 @@ export class GossipFailures {
   join({ direction, answer, peer, atMs }: FrameSource): void {
     if (direction !== 'outbound' || answer) return;
     const history = this.#history;
-    if (history.get('repeatedJoin', peer) !== undefined || history.all('refusal').some(({ count }) => count > 1))
+    if (history.get('repeatedJoin', peer) !== undefined || history.lasting('unmerged').length > 0)
       history.fail('repeatedJoin', peer, atMs, undefined);
   }
 
@@ -43,16 +45,15 @@ export class GossipFailures {
     const { direction, kind, transport, atMs } = source;
     // memberlist pings over TCP only if it gets no ack over UDP. dskit does not use UDP at all.
     if (direction === 'outbound' && kind === 'stream' && transport === 'native') {
-      const peer = { address: source.peer.address };
-      if (message.type === 'ping') this.#history.fail('retriedPing', peer, atMs, undefined);
-      if (message.type === 'ackResp') this.#history.fail('lostDatagram', peer, atMs, undefined);
+      if (message.type === 'ping') this.#history.fail('retriedPing', source.peer, atMs, undefined);
+      if (message.type === 'ackResp') this.#recordLostDatagram(source);
     }
     if (message.type === 'suspect' || message.type === 'dead') this.accusation(message, atMs);
     if ((message.type !== 'ping' && message.type !== 'suspect') || isFromPeer(source)) return;
     const member = this.#members.get(message.Node);
     if (member === undefined) return;
-    // The app pings and suspects only the members in its table.
-    this.#history.succeed('refusal', member, atMs);
+    // Except for the rare pings that it relays, the app pings and suspects only the members in its table.
+    this.#history.succeed('unmerged', member, atMs);
     if (message.type === 'suspect' && this.#members.isApp(message.From))
       this.#history.fail('suspicionByApp', member, atMs, { incarnation: message.Incarnation });
   }
@@ -83,10 +84,24 @@ export class GossipFailures {
     for (const member of this.#members.others()) {
       if (member.state !== 'alive') continue;
       // A member that gossip no longer mentions may have died while the fence was down.
-      const wasOffered = member.lastSeenMs > (this.#history.get('refusal', member)?.lastMs ?? 0);
-      if (listed.has(member.name)) this.#history.succeed('refusal', member, atMs);
+      const wasOffered = member.lastSeenMs > (this.#history.get('unmerged', member)?.lastMs ?? 0);
+      if (listed.has(member.name)) this.#history.succeed('unmerged', member, atMs);
       else if (wasOffered && atMs - member.stateSinceMs >= MERGED_WITHIN_MS)
-        this.#history.fail('refusal', member, atMs, undefined);
+        this.#history.fail('unmerged', member, atMs, undefined);
     }
+  }
+
+  /**
+   * While the member's fence is down, its datagrams bypass our fence and cannot end a series. So a series that is not
+   * lasting also ends if the retries pause for longer than the app takes to ping every member.
+   */
+  #recordLostDatagram({ peer, atMs }: FrameSource): void {
+    const last = this.#history.get('lostDatagram', peer);
+    if (last !== undefined && last.count > 1 && last.lastingMs === undefined) {
+      const intervalMs = (last.lastMs - last.firstMs) / (last.count - 1);
+      if (atMs - last.lastMs > Math.max(RETRY_PAUSE.minMs, RETRY_PAUSE.intervals * intervalMs))
+        this.#history.forget('lostDatagram', peer);
+    }
+    this.#history.fail('lostDatagram', peer, atMs, undefined);
   }
 }

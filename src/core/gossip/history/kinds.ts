@@ -13,7 +13,7 @@ export interface FailureDetails {
   readonly exchange: { readonly result: ExchangeFailure; readonly bytes: number };
   /** The app opened a connection while it knew no other member. */
   readonly join: { readonly result: ExchangeResult | 'unreachable'; readonly cause?: string };
-  /** The app joined an alive member again, without a pause since it refused a response. */
+  /** The app joined an alive member again. The series began while the app's table lacked members (`unmerged`). */
   readonly repeatedJoin: undefined;
   /** The app retried a ping over TCP, because no ack arrived in time over UDP. */
   readonly retriedPing: undefined;
@@ -31,7 +31,7 @@ export interface FailureDetails {
   /** The app suspected the peer. */
   readonly suspicionByApp: { readonly incarnation: number };
   /** The app's member table lacked the peer, although the app had received gossip that the peer is alive. */
-  readonly refusal: undefined;
+  readonly unmerged: undefined;
   /** The fence rejected gossip from or to the address. */
   readonly rejection: {
     readonly reason: RejectReason;
@@ -67,7 +67,7 @@ export interface SeriesRule {
   /**
    * What ends a lasting series, apart from a success or the end of its member. A pause alone is evidence only if the
    * fence checks for the failure all the time. If the app makes new attempts all the time, the series ends with the
-   * first contact after a pause, or once nothing expects the peer.
+   * first contact after a pause. A series about an address then ends once no member is missing there.
    */
   readonly endsWith: 'pause' | 'contact' | 'success only';
 }
@@ -105,8 +105,8 @@ export const SERIES_RULES: Readonly<Record<FailureKind, SeriesRule>> = {
   // Serf and Consul retry a failed join every 30 s by default.
   repeatedJoin: { count: 3, spanMs: SLOW_MOMENT_MS, about: 'alive member', pauseMs: 45_000, endsWith: 'contact' },
   retriedPing: { count: 8, spanMs: SLOW_MOMENT_MS, about: 'alive member', pauseMs: 20_000, endsWith: 'contact' },
-  // A link that is merely lossy drops some datagrams, but not all.
-  lostDatagram: { count: 4, spanMs: 20_000, about: 'alive member', pauseMs: 30_000, endsWith: 'success only' },
+  // A link that is merely lossy drops some datagrams, but not all. In a ring of 100, pings are about 100 s apart.
+  lostDatagram: { count: 4, spanMs: 20_000, about: 'alive member', pauseMs: 120_000, endsWith: 'success only' },
   suspicion: { count: 3, spanMs: SLOW_MOMENT_MS, about: 'member', pauseMs: 90_000, endsWith: 'contact' },
   suspicionByApp: {
     count: 3,
@@ -119,7 +119,7 @@ export const SERIES_RULES: Readonly<Record<FailureKind, SeriesRule>> = {
     pauseMs: 120_000,
     endsWith: 'contact',
   },
-  refusal: {
+  unmerged: {
     count: 2,
     spanMs: TWO_PUSH_PULLS_MS,
     // An app may join several peers at once, before it has merged any response.

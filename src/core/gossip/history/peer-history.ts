@@ -19,8 +19,9 @@ const DECLARED_DEAD_MS = 45_000;
 /** A member that was declared dead may still refute that for this long after its last sign of life. */
 const MAY_REFUTE_MS = 60_000;
 
-/** Without a port, it stands for any member at the address. */
+/** Identifies a peer by its member name if it has one, or else by its address and port, or else by its address. */
 export interface PeerKey {
+  readonly name?: string | undefined;
   readonly address: string;
   readonly port?: number | undefined;
 }
@@ -33,7 +34,7 @@ export interface FailureSeries<Kind extends FailureKind = FailureKind> extends P
   readonly detail: FailureDetails[Kind];
   /** The time of the failure that made the series lasting. */
   readonly lastingMs: number | undefined;
-  /** The peer, as of the last review. */
+  /** The peer, as of the last review. Undefined in a series about an address. */
   readonly member: PeerMember | undefined;
   /** The peer's last sign of life, as of the last review. */
   readonly lifeMs: number;
@@ -53,7 +54,7 @@ export interface KnownPeers {
 
 type Entry = { -readonly [Field in keyof FailureSeries]: FailureSeries[Field] } & {
   /** When the last failure that counted occurred. */
-  attemptMs: number;
+  countedMs: number;
   /** Whether the member is known to have been running in spite of the failures. */
   wasRunning: boolean;
 };
@@ -76,17 +77,17 @@ export class PeerHistory {
     if (this.#wasBlindUntil(atMs)) return;
     const rule = SERIES_RULES[kind];
     const table = this.#tableOf(kind);
-    const known = table.get(keyOf(peer));
+    const known = table.get(historyKey(peer));
     const series = known !== undefined && !hasLapsed(known, rule, atMs) ? known : newEntry(peer, atMs);
-    if (atMs - series.attemptMs >= (rule.attemptMs ?? 0)) {
+    if (atMs - series.countedMs >= (rule.attemptMs ?? 0)) {
       series.count++;
-      series.attemptMs = atMs;
+      series.countedMs = atMs;
     }
     series.lastMs = atMs;
     series.detail = detail;
     const wasRunning = !rule.needsRunningPeer || series.wasRunning;
     if (wasRunning && series.count >= rule.count && atMs - series.firstMs >= rule.spanMs) series.lastingMs ??= atMs;
-    table.put(keyOf(peer), series, isProtected);
+    table.put(historyKey(peer), series, isProtected);
   }
 
   succeed(kind: FailureKind, peer: PeerKey, atMs: number): void {
@@ -94,15 +95,15 @@ export class PeerHistory {
     this.forget(kind, peer);
   }
 
-  /** Ends the series with `peer` without a success, or with every peer if none is given. */
+  /** Ends the series with `peer` without a success. An address alone stands for all its ports, and no peer for all. */
   forget(kind: FailureKind, peer?: PeerKey): void {
     const table = this.#tableOf(kind);
-    if (peer === undefined) table.prune(() => true);
-    else if (table.size > 0) table.delete(keyOf(peer));
+    if (peer?.port !== undefined) table.delete(historyKey(peer));
+    else table.prune(({ address }) => peer === undefined || address === peer.address);
   }
 
   get<Kind extends FailureKind>(kind: Kind, peer: PeerKey): FailureSeries<Kind> | undefined {
-    return this.#tableOf(kind).get(keyOf(peer)) as FailureSeries<Kind> | undefined;
+    return this.#tableOf(kind).get(historyKey(peer)) as FailureSeries<Kind> | undefined;
   }
 
   all<Kind extends FailureKind>(kind: Kind): readonly FailureSeries<Kind>[] {
@@ -141,10 +142,12 @@ export class PeerHistory {
       table.prune((series) => {
         // The time in which the fence saw nothing neither makes a series lasting nor ends a lasting one.
         if (wasBlind) return series.lastingMs === undefined;
+        if (rule.about === 'address') return hasEnded(series, rule, nowMs, () => !peers.isExpected(series.address));
         const member = peers.memberAt(series);
-        if (rule.about !== 'address' && !isSameMember(series, member)) return true;
+        if (member === undefined || isReplaced(series, member)) return true;
         recordLife(series, rule, member, nowMs);
-        return isMemberGone(series, rule, nowMs) || hasEnded(series, rule, peers, nowMs);
+        const hasContact = () => series.lifeMs > series.lastMs + rule.pauseMs;
+        return isMemberGone(series, member, rule, nowMs) || hasEnded(series, rule, nowMs, hasContact);
       });
     }
   }
@@ -163,17 +166,19 @@ export class PeerHistory {
   }
 }
 
-function keyOf({ address, port }: PeerKey): string {
+export function historyKey({ name, address, port }: PeerKey): string {
+  if (name !== undefined) return `name ${name}`;
   return port === undefined ? address : endpointKey(address, port);
 }
 
-function newEntry({ address, port }: PeerKey, atMs: number): Entry {
+function newEntry({ name, address, port }: PeerKey, atMs: number): Entry {
   return {
+    name,
     address,
     port,
     firstMs: atMs,
     lastMs: atMs,
-    attemptMs: Number.NEGATIVE_INFINITY,
+    countedMs: Number.NEGATIVE_INFINITY,
     count: 0,
     detail: undefined,
     lastingMs: undefined,
@@ -184,23 +189,23 @@ function newEntry({ address, port }: PeerKey, atMs: number): Entry {
 }
 
 /** A member that has restarted under the same name has a lower incarnation number. */
-function isSameMember({ member: before }: Entry, member: PeerMember | undefined): boolean {
-  if (member === undefined || before === undefined) return member !== undefined;
-  return member.name === before.name && member.incarnation >= before.incarnation;
+function isReplaced({ address, member: before }: Entry, member: PeerMember): boolean {
+  if (member.address !== address) return true;
+  return before !== undefined && (member.name !== before.name || member.incarnation < before.incarnation);
 }
 
 /** A sign of life is a frame from the member, or a higher incarnation number, which only the member itself can set. */
-function recordLife(series: Entry, rule: SeriesRule, member: PeerMember | undefined, nowMs: number): void {
-  const isAlive = member?.state === 'alive';
+function recordLife(series: Entry, rule: SeriesRule, member: PeerMember, nowMs: number): void {
+  const isAlive = member.state === 'alive';
   const hasRefuted = isAlive && member.incarnation > (series.member ?? member).incarnation;
   series.member = member;
-  series.lifeMs = hasRefuted ? nowMs : Math.max(series.lifeMs, member?.lastHeardMs ?? 0);
+  series.lifeMs = hasRefuted ? nowMs : Math.max(series.lifeMs, member.lastHeardMs ?? 0);
   const hasStayedAlive = isAlive && rule.about === 'alive member' && nowMs - series.firstMs >= DECLARED_DEAD_MS;
   series.wasRunning ||= hasStayedAlive || series.lifeMs - series.firstMs >= STOPPING_MS;
 }
 
-function isMemberGone({ member, lifeMs }: Entry, { about }: SeriesRule, nowMs: number): boolean {
-  if (about === 'address' || member === undefined || isAliveOrSuspect(member)) return false;
+function isMemberGone({ lifeMs }: Entry, member: PeerMember, { about }: SeriesRule, nowMs: number): boolean {
+  if (isAliveOrSuspect(member)) return false;
   if (about === 'alive member' || member.state === 'left') return true;
   return nowMs - Math.max(lifeMs, member.stateSinceMs) > MAY_REFUTE_MS;
 }
@@ -209,10 +214,9 @@ function hasLapsed({ lastingMs, lastMs }: Entry, { pauseMs }: SeriesRule, nowMs:
   return lastingMs === undefined && nowMs - lastMs > pauseMs;
 }
 
-function hasEnded(series: Entry, rule: SeriesRule, peers: KnownPeers, nowMs: number): boolean {
-  const pauseEndMs = series.lastMs + rule.pauseMs;
-  if (nowMs <= pauseEndMs) return false;
-  if (series.lastingMs === undefined || rule.endsWith === 'pause') return true;
-  if (rule.endsWith === 'success only') return false;
-  return series.lifeMs > pauseEndMs || (rule.about === 'address' && !peers.isExpected(series.address));
+/** `isOver` is consulted for a series that ends with `contact`. */
+function hasEnded({ lastMs, lastingMs }: Entry, rule: SeriesRule, nowMs: number, isOver: () => boolean): boolean {
+  if (nowMs - lastMs <= rule.pauseMs) return false;
+  if (lastingMs === undefined || rule.endsWith === 'pause') return true;
+  return rule.endsWith === 'contact' && isOver();
 }

@@ -24,7 +24,7 @@ export function measureMembers(reading: RingReading): Measurement {
   if (whyUnread !== undefined) return { state: 'not_measured', text: whyUnread };
   if (activeFences(reading).length === 0)
     return { state: 'unknown', text: 'The app is not listening on its gossip port, so its member table is not known.' };
-  const unwanted = measureUnwantedMembers(reading) ?? measureRefusals(reading);
+  const unwanted = measureUnwantedMembers(reading) ?? measureUnmergedMembers(reading);
   if (unwanted !== undefined) return unwanted;
   // `reading.missing` is newer than the last scan, and omits the members that advertise another address.
   const missing = new Set(reading.missing.map(({ address }) => address));
@@ -38,14 +38,19 @@ export function measureMembers(reading: RingReading): Measurement {
   return { state: lasting.length > 0 ? 'bad' : 'unknown', text, ...described };
 }
 
-function measureRefusals(reading: RingReading): Measurement | undefined {
+function measureUnmergedMembers(reading: RingReading): Measurement | undefined {
   const foreign = possiblyForeignNames(reading);
-  const refused = seenBy(reading, ({ refused }) => refused).filter(({ name }) => !foreign.has(name));
-  if (refused.length === 0) return undefined;
-  const described = describePeers(reading, refused);
-  const apps = nameList(refused.map(({ app }) => app).sort());
-  const text = `Not in the member table of ${apps}, although its fence delivers gossip about them: ${nameList(described.peers)}.`;
-  return { state: 'bad', text, advice: `Look in the log of ${apps} for why it refuses that gossip.`, ...described };
+  const unmerged = seenBy(reading, ({ unmerged }) => unmerged).filter(({ name }) => !foreign.has(name));
+  if (unmerged.length === 0) return undefined;
+  const described = describePeers(reading, unmerged);
+  const apps = nameList(unmerged.map(({ app }) => app).sort());
+  const text = `Gossip reports ${nameList(described.peers)} as alive, but the member table of ${apps} does not.`;
+  return {
+    state: 'bad',
+    text,
+    advice: `Check the log of ${apps} for gossip that the app refuses to merge.`,
+    ...described,
+  };
 }
 
 /**
@@ -77,11 +82,11 @@ function measureUnlistedFailures(reading: RingReading): Measurement | undefined 
 
 /** Only the app knows whether its latest join has succeeded, so this leaves the signal unknown. */
 function measureRepeatedJoins(reading: RingReading): Measurement | undefined {
-  const rejoined = seenBy(reading, ({ rejoined }) => rejoined);
-  if (rejoined.length === 0) return undefined;
-  const described = describePeers(reading, rejoined);
-  const apps = nameList(rejoined.map(({ app }) => app).sort());
-  const text = `${apps} keeps joining ${nameList(described.peers)}, so its joins may be failing. Look in its log.`;
+  const repeatedJoins = seenBy(reading, ({ repeatedJoins }) => repeatedJoins);
+  if (repeatedJoins.length === 0) return undefined;
+  const described = describePeers(reading, repeatedJoins);
+  const apps = nameList(repeatedJoins.map(({ app }) => app).sort());
+  const text = `Joins from ${apps} to ${nameList(described.peers)} keep being repeated, so they may be failing. Check the app's log.`;
   return { state: 'unknown', text, ...described };
 }
 

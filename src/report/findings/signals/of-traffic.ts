@@ -12,7 +12,6 @@ import { measureMembers, measureStability } from './of-members.ts';
 import { isInDoubt, type Measurement } from './signal.ts';
 
 const CAUSE_MAX_BYTES = 200;
-const REJECTED_ADVICE = 'If the join addresses are right, compare the cluster label and the allowlist at both ends.';
 
 /** Each text follows "The last attempt". */
 const RESULT_TEXTS: Readonly<Record<FailedConnection['result'], string>> = {
@@ -31,9 +30,9 @@ function resultText({ result, cause, reason, peerError }: FailedConnection): str
 }
 
 /** Returns undefined if the cause of the failure is not known. */
-function adviceFor({ result, peerError }: FailedConnection): string | undefined {
-  if (peerError?.from === 'app') return "Fix the error that the peer's app reports.";
-  return peerError !== undefined || result === 'rejected' ? REJECTED_ADVICE : undefined;
+function adviceFor({ reason, peerError }: FailedConnection): string | undefined {
+  if (reason !== undefined) return `${REASON_SENTENCES[reason]} Correct that, or the fence's settings.`;
+  return peerError && `Fix the error that the peer's ${peerError.from} reports.`;
 }
 
 export function measureExchanges(reading: RingReading): Measurement {
@@ -105,7 +104,7 @@ function measureRejectedJoins(reading: RingReading): Measurement | undefined {
   );
   if (rejected.length === 0) return undefined;
   const apps = nameList(rejected.map(({ app }) => app).sort());
-  const text = `Ringfence has rejected the joins of ${apps}. ${REJECTED_ADVICE}`;
+  const text = `Ringfence has rejected the joins of ${apps}. If the join addresses are right, compare the cluster label and the allowlist at both ends.`;
   return { state: 'unknown', text, sinceMs: describePeers(reading, rejected).sinceMs };
 }
 

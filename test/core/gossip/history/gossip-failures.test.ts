@@ -189,16 +189,38 @@ t.test('pings that are retried over TCP count once they are frequent and have la
 });
 
 t.test('a member that answers only over TCP is reported, until a datagram of it arrives', async (t) => {
-  const { retryPing, datagram, pass, names } = ring();
+  const { gossip, retryPing, datagram, pass, names } = ring();
   for (let i = 0; i < 4; i++) {
     t.strictSame(names('withoutDatagrams'), []);
     retryPing(1);
     datagram(2);
   }
+  t.equal(gossip.heardMs(), START_MS + 40_000);
   pass(600);
   t.strictSame(names('withoutDatagrams'), ['m-1']);
   datagram(1);
   t.strictSame(names('withoutDatagrams'), []);
+});
+
+t.test('rare pings count in a large ring, but a pause between frequent ones does not', async (t) => {
+  const isLasting = (pausesS: readonly number[]) => {
+    const { retryPing, names } = ring();
+    for (const pauseS of pausesS) retryPing(1, { pauseS });
+    return names('withoutDatagrams').length > 0;
+  };
+  t.ok(isLasting([100, 100, 100, 100]));
+  t.notOk(isLasting([1, 1, 19, 1, 1]));
+});
+
+t.test("suspicions of a member's predecessors at its address do not count against it", async (t) => {
+  const { hear, pass, names } = ring();
+  for (const name of ['old-1', 'old-2']) hear(alive(name, addressOf(1)));
+  for (let i = 0; i < 10; i++) {
+    hear(dead('old-1', 3));
+    hear(dead('old-2', 7));
+    pass(10);
+  }
+  t.strictSame(names('flapping'), []);
 });
 
 t.test('if no datagram arrives at all, one retried ping for each member is enough', async (t) => {
@@ -225,14 +247,14 @@ t.test('a member that the app keeps receiving but does not list is refused, unti
     pass(10);
     sendTable([2, 3, 4]);
     hear(alive('m-1', addressOf(1)));
-    t.strictSame(names('refused'), []);
+    t.strictSame(names('unmerged'), []);
     sendTable([2, 3, 4]);
     pass(1_000);
-    t.strictSame(names('refused'), ['m-1']);
+    t.strictSame(names('unmerged'), ['m-1']);
     if (end === 'table') sendTable(HOSTS);
     else if (end === 'ping') say(ping('m-1', 'app'));
     else hear(dead('m-1', 1, 'm-2'));
-    t.strictSame(names('refused'), [], end);
+    t.strictSame(names('unmerged'), [], end);
   }
 });
 
@@ -244,7 +266,7 @@ t.test('a table shows no refusal if gossip has not offered the member, or if it 
       pass(10);
       sendTable([2, 3, 4], nodes);
     }
-    return names('refused');
+    return names('unmerged');
   };
   t.strictSame([refusedAfter(true, 3), refusedAfter(false, 3), refusedAfter(true, 4)], [['m-1'], [], []]);
 });
@@ -259,7 +281,7 @@ t.test('an app that keeps joining is reported if it began by refusing the respon
       gossip.pushPull(appFrame({ ...at(), kind: 'stream', ...change }), { join: true, nodes: 1, userStateBytes: 0 });
       sendTable(i < refusedJoins ? [1, 3, 4] : HOSTS);
     }
-    return names('rejoined');
+    return names('repeatedJoins');
   };
   t.strictSame(rejoinedAfter(2), ['m-1']);
   t.strictSame(rejoinedAfter(1), [], 'it has restarted, and repeats its joins on purpose');

@@ -79,10 +79,11 @@ t.test('a success with the same peer ends a series', async (t) => {
 t.test('time alone ends a lasting series only if the fence keeps checking', async (t) => {
   for (const kind of KINDS) {
     const { state, pass } = failingRing(kind);
-    const { endsWith } = SERIES_RULES[kind];
+    const { endsWith, about } = SERIES_RULES[kind];
     state.isHeard = false;
     t.strictSame(pass(HOUR_S), endsWith === 'pause' ? [] : ['a'], kind);
     state.isHeard = true;
+    state.isExpected = about !== 'address';
     t.strictSame(pass(5), endsWith === 'success only' ? ['a'] : [], `${kind}, after a contact`);
   }
 });
@@ -95,9 +96,15 @@ t.test('rejections end once nothing expects the address', async (t) => {
   t.strictSame(pass(5), []);
 });
 
-t.test('a series ends when its member leaves, restarts, is replaced or is forgotten', async (t) => {
+t.test('a series ends when its member leaves, restarts, moves, is replaced or is forgotten', async (t) => {
   for (const kind of kindsThat(({ about }) => about !== 'address')) {
-    for (const event of [{ state: 'left' }, { incarnation: 1 }, { name: 'successor' }, undefined] as const) {
+    for (const event of [
+      { state: 'left' },
+      { incarnation: 1 },
+      { name: 'successor' },
+      { address: 'c' },
+      undefined,
+    ] as const) {
       const { members, change, pass } = failingRing(kind);
       if (event === undefined) members.clear();
       else change(event);

@@ -8,7 +8,8 @@ const REVIEW_EVERY_MS = 5_000;
 export function reviewUntil(gossip: GossipView, fromMs: number, toMs: number): void {
   let nowMs = fromMs;
   const peers: KnownPeers = {
-    memberAt: ({ address }) => gossip.members(nowMs).find((member) => member.address === address),
+    memberAt: ({ name, address }) =>
+      gossip.members(nowMs).find((member) => (name === undefined ? member.address === address : member.name === name)),
     isExpected: () => false,
   };
   do {
