@@ -65,7 +65,7 @@ A ratio is the median of the rounds' ratios, with the lowest and the highest.`,
 };
 
 /** V8 compiles each process differently, so one pair is not enough. */
-const GATEWAY_PAIRS = 3;
+const GATEWAY_PAIRS = 6;
 
 export const SECCOMP_FILTER: Section = {
   title: 'The seccomp filter',
