@@ -35,6 +35,10 @@ t.test('a confined gateway on a real node', { skip: requireNodes() }, async (t) 
       directory: '/var/lib/ringfence',
       run: (script) => exec('node', '-e', script),
     });
-    t.strictSame(alreadyDenied, ['keyrings'], "this containerd's default profile denies only these");
+    t.strictSame(
+      alreadyDenied,
+      ['keyrings', 'process_vm_writev', 'pidfd_getfd'],
+      "this containerd's default profile denies only these",
+    );
   });
 });
