@@ -3,7 +3,7 @@
  * only the gateways of those nodes know the command, so the leader keeps querying them. No I/O.
  */
 
-/** Covers the reone of all pods, and retries of a failed status update. */
+/** Covers the replacement of all pods, and retries of a failed status update. */
 export const FORMER_NODE_KEPT_MS = 60_000;
 
 export interface RingNode {

@@ -98,6 +98,8 @@ export class PeerHistory {
   /** Ends the series with `peer` without a success. An address alone stands for all its ports, and no peer for all. */
   forget(kind: FailureKind, peer?: PeerKey): void {
     const table = this.#tableOf(kind);
+    // Every datagram and every row of the app's table is a success, and usually nothing has failed.
+    if (table.size === 0) return;
     if (peer?.port !== undefined) table.delete(historyKey(peer));
     else table.prune(({ address }) => peer === undefined || address === peer.address);
   }
