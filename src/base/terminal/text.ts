@@ -105,6 +105,12 @@ export function count(number: number, what: string): string {
   return `${number} ${what}${number === 1 ? '' : 's'}`;
 }
 
+/** Formats a list as "a, b, c and 4 more". `total` is its length, if `names` is only its beginning. */
+export function namesText(names: readonly string[], { max = 3, total = names.length } = {}): string {
+  const shown = names.slice(0, max);
+  return `${shown.join(', ')}${total > shown.length ? ` and ${total - shown.length} more` : ''}`;
+}
+
 /** Formats a time as HH:MM:SS in the local time zone. */
 export function timeOfDay(time: number | string): string {
   return new Date(time).toTimeString().slice(0, 8);

@@ -1,8 +1,10 @@
 /**
  * Parses the members' HTTP status pages. Each parser returns undefined if the text is not the expected page. No I/O.
  */
+
 import { parse } from 'yaml';
 import { groups } from '../../base/process/group-by.ts';
+import { isRecord, parseJson } from '../../base/process/json.ts';
 import type { ListedInstance } from '../../control/ring/orphans.ts';
 import { hostOf } from '../../core/gossip/gossip.ts';
 import {
@@ -136,9 +138,8 @@ export function readPartitionRing(text: string): PartitionRingDesc | undefined {
 /** The entries of a Go map of structs. */
 function entriesOf(map: unknown): readonly (readonly [string, Readonly<Record<string, unknown>>])[] | undefined {
   if (map === null) return [];
-  const isObject = (value: unknown) => typeof value === 'object' && value !== null && !Array.isArray(value);
   const entries = Object.entries(fieldsOf(map));
-  if (!isObject(map) || !entries.every(([, value]) => isObject(value))) return undefined;
+  if (!isRecord(map) || !entries.every(([, value]) => isRecord(value))) return undefined;
   return entries.map(([key, value]) => [key, fieldsOf(value)]);
 }
 
@@ -226,12 +227,4 @@ function readList(
   });
   // Reject the whole list if any entry is unparsable, because that entry could be the foreign member.
   return members.length === list.length ? members : undefined;
-}
-
-function parseJson(text: string): unknown {
-  try {
-    return JSON.parse(text);
-  } catch {
-    return undefined;
-  }
 }

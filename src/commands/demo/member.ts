@@ -6,6 +6,7 @@
  */
 
 import type { Socket } from 'node:net';
+import { SYSTEM_CLOCK, within } from '../../base/process/clock.ts';
 import { COMPOUND_PARTS_MAX } from '../../core/protocol/limits.ts';
 import { encodeMessage, type Message, type MessageOf } from '../../core/protocol/messages.ts';
 import { addCrc, compoundBytes, decodePacket, encodeCompound } from '../../core/protocol/packet.ts';
@@ -113,7 +114,7 @@ export class EmbeddedMember implements ExchangeHost {
    * gossiped.
    */
   async leave(timeoutMs: number): Promise<void> {
-    await within(this.table.leave(), timeoutMs);
+    await within(SYSTEM_CLOCK, timeoutMs, this.table.leave());
     await this.stop();
   }
 
@@ -258,7 +259,7 @@ export class EmbeddedMember implements ExchangeHost {
     // If the target is already suspected, send it the suspicion directly, so that it can refute immediately if it is
     // alive.
     if (target.state === 'suspect') this.#send(endpoint, { type: 'suspect', ...accusation() });
-    if (await within(acked, probeTimeoutMs)) return;
+    if (await within(SYSTEM_CLOCK, probeTimeoutMs, acked)) return;
 
     const place = { Target: addressBytes(endpoint.address), Port: endpoint.port, Node: name };
     for (const helper of this.#pickAlive(INDIRECT_CHECKS, name)) {
@@ -291,17 +292,6 @@ function pickRandom(
     [pool[i], pool[j]] = [pool[j] as DemoMemberEntry, pool[i] as DemoMemberEntry];
   }
   return pool.slice(0, count);
-}
-
-/** Resolves with the result of `promise`, or with undefined after `timeoutMs`. */
-async function within<T>(promise: Promise<T>, timeoutMs: number): Promise<T | undefined> {
-  let timer: NodeJS.Timeout | undefined;
-  const timeout = new Promise<undefined>((resolve) => {
-    timer = setTimeout(resolve, timeoutMs, undefined);
-  });
-  const value = await Promise.race([promise, timeout]);
-  clearTimeout(timer);
-  return value;
 }
 
 /** Pings that wait for their ack, by sequence number (state.go `setProbeChannels`, `invokeAckHandler`). */

@@ -5,6 +5,7 @@
  * only if an address moved from one group to the other.
  */
 
+import { namesText } from '../../base/terminal/text.ts';
 import type { Tuple } from '../../core/gossip/gossip.ts';
 import { formatEndpoint } from '../../core/protocol/address.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
@@ -106,7 +107,7 @@ export class Merges {
     // rings, so require each group to have an address that the other lacks.
     if (!hasOwnPlace(one, other) || !hasOwnPlace(other, one)) return;
     const evidence = tables.map((table) => table.evidence);
-    const both = `${namesText(one)} and ${namesText(other)}`;
+    const both = `${bracketedNames(one)} and ${bracketedNames(other)}`;
     const handover = handoverBetween(one, other) ?? tables.map(handoverAtSender).find(Boolean);
     if (handover === undefined) {
       const sentence = `two groups that did not know each other became one ring: ${both}. If they are two clusters, this is a merge. However, the capture looks the same when a network partition heals, or when members start together`;
@@ -204,8 +205,7 @@ function handoverText([one, other]: Handover): string {
   return `the member name at ${one.place} changed (${one.name}, ${other.name})`;
 }
 
-function namesText(members: readonly Member[]): string {
+function bracketedNames(members: readonly Member[]): string {
   const names = members.map(({ name }) => name).sort();
-  const more = names.length > NAMES_SHOWN ? ` and ${names.length - NAMES_SHOWN} more` : '';
-  return `[${names.slice(0, NAMES_SHOWN).join(', ')}${more}]`;
+  return `[${namesText(names, { max: NAMES_SHOWN })}]`;
 }

@@ -11,6 +11,7 @@ import { lstat, open, rename, rm } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { type Clock, wallAheadMs, within } from '../../base/process/clock.ts';
+import { isRecord } from '../../base/process/json.ts';
 import { NAME_MAX_CHARS } from '../../core/gossip/gossip.ts';
 import { type IndirectJoin, JOIN_MEMBERS_MAX, JOINS_MAX } from '../../core/gossip/indirect-joins.ts';
 import { canonicalAddress } from '../../core/policy/admission.ts';
@@ -527,8 +528,4 @@ function isMember(value: unknown): value is RememberedAddress['members'][number]
   const { name, port } = value;
   const isPort = typeof port === 'number' && Number.isInteger(port) && port >= 0 && port <= 65_535;
   return isPort && typeof name === 'string' && name.length <= NAME_MAX_CHARS;
-}
-
-function isRecord(value: unknown): value is Record<string, unknown> {
-  return value !== null && typeof value === 'object' && !Array.isArray(value);
 }

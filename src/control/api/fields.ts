@@ -39,6 +39,12 @@ export function isEssential(schema: z.core.$ZodType): boolean {
 
 export const essentialString = essential(string);
 
+export function boundedList<Row extends z.ZodType>(
+  row: Row,
+): z.ZodObject<{ total: z.ZodNumber; rows: z.ZodArray<Row> }> {
+  return z.object({ total: number, rows: z.array(row) });
+}
+
 /** Like `z.infer`, but read-only at every depth. */
 export type Infer<Schema extends z.ZodType> = DeepReadonly<z.infer<Schema>>;
 

@@ -2,6 +2,7 @@
 import * as z from 'zod';
 import {
   boolean,
+  boundedList,
   type Infer,
   nullableString,
   nullableTime,
@@ -11,10 +12,6 @@ import {
   string,
   timestamp,
 } from './fields.ts';
-
-function truncated<Row extends z.ZodType>(row: Row): z.ZodObject<{ total: z.ZodNumber; rows: z.ZodArray<Row> }> {
-  return z.object({ total: number, rows: z.array(row) });
-}
 
 const versions = z.object({ min: number, max: number, current: number }).nullable();
 
@@ -128,12 +125,12 @@ export type ShownWarning = Infer<typeof warningSchema>;
 const ringSchema = z.object({
   canTellMerges: boolean,
   warmingUp: boolean,
-  members: truncated(memberSchema),
-  foreign: truncated(sightingSchema),
-  kvKeys: truncated(kvKeySchema),
-  instances: truncated(instanceSchema),
-  alarms: truncated(alarmSchema),
-  warnings: truncated(warningSchema),
+  members: boundedList(memberSchema),
+  foreign: boundedList(sightingSchema),
+  kvKeys: boundedList(kvKeySchema),
+  instances: boundedList(instanceSchema),
+  alarms: boundedList(alarmSchema),
+  warnings: boundedList(warningSchema),
 });
 export type ShownGossip = Infer<typeof ringSchema>;
 

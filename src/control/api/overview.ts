@@ -14,10 +14,12 @@
  * Names and labels are escaped to printable ASCII, but they are untrusted and also appear inside sentences. Display
  * every string as text, never as markup.
  */
+
 import * as z from 'zod';
 import { STAGES } from '../../core/policy/stage.ts';
 import {
   boolean,
+  boundedList,
   essential,
   essentialString,
   type Infer,
@@ -49,10 +51,6 @@ export type ServerTime = Infer<typeof serverTimeSchema>;
 export interface Bounded<Row> {
   readonly total: number;
   readonly rows: readonly Row[];
-}
-
-function bounded<Row extends z.ZodType>(row: Row): z.ZodObject<{ total: z.ZodNumber; rows: z.ZodArray<Row> }> {
-  return z.object({ total: number, rows: z.array(row) });
 }
 
 /**
@@ -234,7 +232,7 @@ export type Obstacle = Infer<typeof obstacleSchema>;
 const nextStepSchema = z.object({
   to: stage,
   /** Everything that blocks advancing to the next stage. Members that would be cut off come first. */
-  against: bounded(obstacleSchema),
+  against: boundedList(obstacleSchema),
   /** Remarks that do not block advancing to the next stage. */
   notes: strings,
   /** Whether the fence advances to the next stage automatically once that is safe. */
@@ -282,7 +280,7 @@ export type Ladder = Infer<typeof ladderSchema>;
 
 const arrivalSchema = z.object({
   cluster: string,
-  members: bounded(z.object({ name: string, address: string })),
+  members: boundedList(z.object({ name: string, address: string })),
   at: timestamp,
   /**
    * How the members arrived, such as "Introduced by a push/pull from 10.0.0.9:7946 (inbound connection, native
@@ -305,9 +303,9 @@ const mergeSchema = z.object({
   /** A heading such as "3 foreign members joined from tempo.staging". */
   head: string,
   /** The foreign members, grouped by the peer that introduced them, earliest first. */
-  arrivals: bounded(arrivalSchema),
+  arrivals: boundedList(arrivalSchema),
   /** Merge warnings, a sentence each. */
-  warnings: bounded(string),
+  warnings: boundedList(string),
   /** What to do, with a heading such as "Separate the rings". */
   remedy: z.object({ head: string, text: string, steps: z.array(remedyStepSchema) }),
 });
@@ -358,15 +356,15 @@ const ringSchema = z.object({
    * Alive members come first, starting with those that are foreign, possibly foreign, or blocking the next stage. Ties
    * are sorted by name.
    */
-  members: bounded(memberSchema),
+  members: boundedList(memberSchema),
   /** The senders of foreign traffic in the last hour that are not alive members, sorted by label and address. */
-  outsiders: bounded(unknownPeerSchema),
+  outsiders: boundedList(unknownPeerSchema),
   /** The senders in `outsiders`, grouped by cluster label. The group with the most traffic comes first. */
-  outsideClusters: bounded(outsideClusterSchema),
+  outsideClusters: boundedList(outsideClusterSchema),
   /** The recent rejections, newest first. */
-  rejections: bounded(rejectionSchema),
+  rejections: boundedList(rejectionSchema),
   /** The addresses that the fence remembers. Those with a foreign label come first, and ties are sorted by address. */
-  peers: bounded(peerSchema),
+  peers: boundedList(peerSchema),
   /** At a gateway, the findings include those of other nodes. */
   findings,
   /**
@@ -412,7 +410,7 @@ const clusterSchema = z.object({
   /** The leader's pod. Null if there is no leader, in which case `note` explains why. */
   leader: nullableString,
   note: nullableString,
-  rings: bounded(clusterRowSchema),
+  rings: boundedList(clusterRowSchema),
 });
 export type ClusterOverview = Infer<typeof clusterSchema>;
 
@@ -435,7 +433,7 @@ const gatewaySchema = z.object({
   /** The number of pods in each state, among the pods on this node that the gateway selects. */
   counts: z.object({ fenced: number, waiting: number, alone: number }),
   /** Pods without a fence or with a problem come first. Ties are sorted by name. */
-  pods: bounded(podSchema),
+  pods: boundedList(podSchema),
   /** The findings about the gateway as a whole. `problems` has the texts of those at level `problem`. */
   findings,
   problems: strings,

@@ -6,7 +6,9 @@
  *
  * zod's own `parse` does not fit, because it fails as a whole, and drops or reorders the keys that `--json` prints.
  */
+
 import * as z from 'zod';
+import { isRecord } from '../../base/process/json.ts';
 import { type Infer, isEssential } from './fields.ts';
 
 /** Replaces a required string that is invalid. */
@@ -78,9 +80,9 @@ function read(schema: Schema, value: unknown): unknown {
     case 'array':
       return Array.isArray(value) ? readList(def.element, value) : INVALID;
     case 'object':
-      return isObject(value) ? readObject(def.shape, value) : INVALID;
+      return isRecord(value) ? readObject(def.shape, value) : INVALID;
     case 'record':
-      return isObject(value) ? readRecord(def.valueType, value) : INVALID;
+      return isRecord(value) ? readRecord(def.valueType, value) : INVALID;
     default:
       return z.validate(schema, value) ? value : INVALID;
   }
@@ -142,8 +144,4 @@ function placeholderOf(schema: Schema): unknown {
 function repaired(copy: object, sent: object): object {
   originals.set(copy, sent);
   return copy;
-}
-
-function isObject(value: unknown): value is JsonObject {
-  return typeof value === 'object' && value !== null && !Array.isArray(value);
 }

@@ -5,6 +5,7 @@
  * (identity/rejoin.ts). This file gives those modules access to the app, its peers and the fence's view of the ring.
  */
 
+import { namesText } from '../../base/terminal/text.ts';
 import type { Contact } from '../../core/gossip/open-joins.ts';
 import { STAGE_INDEX } from '../../core/policy/stage.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
@@ -160,13 +161,9 @@ export function composeRepairs(parts: Parts, adoption: FenceAdoption, watch: () 
     isOtherPod: (member) => gossip.isOtherPod(member, context.now()),
     onFound: (members) => gossip.setDeclaredLeft(members),
     onRemoved(members) {
-      const names = members.slice(0, NAMES_LOGGED).map(({ name }) => escapeText(name));
-      const more = members.length > names.length ? ` and ${members.length - names.length} more` : '';
-      parts.log(
-        'warn',
-        `the app listed members of another ring, so the fence marked them as left: ${names.join(', ')}${more}`,
-        {},
-      );
+      const names = members.map(({ name }) => escapeText(name));
+      const who = namesText(names, { max: NAMES_LOGGED });
+      parts.log('warn', `the app listed members of another ring, so the fence marked them as left: ${who}`, {});
     },
   });
   const rejoinNow: Repairs['rejoin'] = async () => {

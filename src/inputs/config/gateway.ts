@@ -2,6 +2,7 @@
  * Derives one fence's settings from a gateway's. If a setting is configured at several levels, the level closest to the
  * pod takes precedence.
  */
+import { isRecord } from '../../base/process/json.ts';
 import { matchesName } from '../../core/policy/admission.ts';
 import { fenceSchema } from './fence-schema.ts';
 import type { GatewayFile, Parts, RingSettings } from './gateway-schema.ts';
@@ -79,8 +80,4 @@ function replaceParts<T>(whole: T, parts: unknown): T {
     .filter(([, value]) => value !== undefined)
     .map(([key, value]) => [key, replaceParts(whole[key], value)]);
   return { ...whole, ...Object.fromEntries(changed) };
-}
-
-function isRecord(value: unknown): value is Record<string, unknown> {
-  return typeof value === 'object' && value !== null && !Array.isArray(value);
 }

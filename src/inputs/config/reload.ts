@@ -2,7 +2,10 @@
  * Reloads the configuration while the fences run. An invalid configuration changes nothing. A valid one may set a stage
  * that the fences cannot safely enter yet. Until they can, only the new allowlist applies.
  */
+
 import { type Clock, wallTime } from '../../base/process/clock.ts';
+import { isRecord } from '../../base/process/json.ts';
+import { namesText } from '../../base/terminal/text.ts';
 import type { Config } from './resolve.ts';
 import type { FenceFile } from './schema.ts';
 
@@ -108,10 +111,9 @@ export function createReload(options: ReloadOptions): Reload {
     }
     const fixed = fixedChanges(running.file, next.file);
     if (fixed.length > 0) {
-      const more = fixed.length > NAMED_MAX ? ` and ${fixed.length - NAMED_MAX} more` : '';
       return {
         outcome: 'rejected',
-        why: [`changing ${fixed.slice(0, NAMED_MAX).join(', ')}${more} requires a restart`],
+        why: [`changing ${namesText(fixed, { max: NAMED_MAX })} requires a restart`],
         needsRestart: true,
       };
     }
@@ -229,10 +231,6 @@ function compare(a: unknown, b: unknown, path: readonly string[], found: string[
     return;
   }
   if (JSON.stringify(a) !== JSON.stringify(b)) found.push(path.join('.'));
-}
-
-function isRecord(value: unknown): value is Record<string, unknown> {
-  return value !== null && typeof value === 'object' && !Array.isArray(value);
 }
 
 function problemOf(result: ReloadResult): string | undefined {

@@ -3,6 +3,7 @@
  * variables expanded.
  */
 
+import { count, namesText } from '../../base/terminal/text.ts';
 import { formatEndpoint } from '../../core/protocol/address.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import { LABEL_MAX_BYTES } from '../../core/protocol/limits.ts';
@@ -27,10 +28,10 @@ const SHOWN_ABOVE =
   /^(name|cluster|stage|wire|listen|transparent\.port|app\.(address|sends|takes)|admit\.(cidrs|dns|pods|names))$/;
 
 export function summarizeConfig({ file: { fences }, gateway, admin, stateFile }: Config, warnings: number): string[] {
-  const kind = gateway === undefined ? counted(fences.length, 'fence') : 'a gateway';
+  const kind = gateway === undefined ? count(fences.length, 'fence') : 'a gateway';
   const writers = admin.writeToken === '' ? 'from loopback only' : 'from loopback or with the token';
   return [
-    `ok, ${kind}${warnings === 0 ? '' : `, ${counted(warnings, 'warning').toUpperCase()}`}`,
+    `ok, ${kind}${warnings === 0 ? '' : `, ${count(warnings, 'warning').toUpperCase()}`}`,
     ...(gateway === undefined ? fences.flatMap(fenceLines) : gatewayLines(gateway)),
     `  admin API on ${formatEndpoint(admin.address)}, accepts changes ${writers}; ${stateFile === undefined ? 'no state file' : `state file ${shown(stateFile)}`}`,
   ];
@@ -111,16 +112,11 @@ function changedSettings(fence: FenceFile, defaults: FenceFile, path: Path): str
 }
 
 function listed(entries: readonly unknown[]): string {
-  const more = entries.length - ENTRIES_MAX;
-  return `${entries.slice(0, ENTRIES_MAX).map(shown).join(', ')}${more > 0 ? ` and ${more} more` : ''}`;
+  return namesText(entries.map(shown), { max: ENTRIES_MAX });
 }
 
 function shown(value: unknown): string {
   return escapeText(String(value), TEXT_MAX_BYTES);
-}
-
-function counted(count: number, noun: string): string {
-  return `${count} ${noun}${count === 1 ? '' : 's'}`;
 }
 
 function labelModesText(fence: FenceFile): string {

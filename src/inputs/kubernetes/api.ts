@@ -1,7 +1,9 @@
 /** A client for the Kubernetes API: single requests, and watches. */
+
 import { readFile } from 'node:fs/promises';
 import type { Agent, ClientRequest, IncomingMessage } from 'node:http';
 import type { Clock } from '../../base/process/clock.ts';
+import { parseJson } from '../../base/process/json.ts';
 import { VERSION } from '../../base/process/version.ts';
 import { ApiError, connectionError, statusError, withPolicyHint } from './api-error.ts';
 import { fieldsOf } from './fields.ts';
@@ -330,14 +332,6 @@ function readEvent(url: string, event: unknown): WatchEvent {
   if (type !== 'ERROR') return { type, object };
   const { code } = fieldsOf(object);
   throw statusError(url, typeof code === 'number' ? code : 500, object);
-}
-
-function parseJson(text: string): unknown {
-  try {
-    return JSON.parse(text);
-  } catch {
-    return undefined;
-  }
 }
 
 function notKubernetes(url: string): ApiError {

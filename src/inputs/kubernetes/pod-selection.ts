@@ -2,8 +2,9 @@
  * The pods that a sidecar allows (`admit.pods`). By default, the sidecar uses the API server and the namespace of the
  * pod in which it runs.
  */
-import { readFileSync } from 'node:fs';
+
 import type { Clock } from '../../base/process/clock.ts';
+import { readOrEmpty } from '../../base/process/files.ts';
 import { ACCOUNT_FOLDER, type ApiSettings, createApi, type KubernetesApi, settingsInPod } from './api.ts';
 
 export interface PodSelection {
@@ -38,12 +39,4 @@ export function openSelection(
   if (own !== '') return { api, namespaces: [own] };
   const how = selection.api === undefined ? 'set automountServiceAccountToken: true' : 'set admit.pods.namespaces';
   return { why: `the namespace of this pod cannot be read from ${file}: ${how}` };
-}
-
-function readOrEmpty(file: string): string {
-  try {
-    return readFileSync(file, 'utf8');
-  } catch {
-    return '';
-  }
 }

@@ -1,9 +1,11 @@
 /** Groups the selected pods by ring, and predicts which get a fence and why the others do not. No I/O. */
+
 import type { MovedPort } from '../../control/telemetry/gateway-state.ts';
 import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
 import type { FenceConfig } from '../../inputs/config/resolve.ts';
 import type { Namespace } from '../../inputs/kubernetes/namespace-watch.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
+import { compareText } from '../../report/findings/words.ts';
 import { adviceForGateway, uncoveredPorts } from './extra-ports.ts';
 import { APP_NAME_LABEL } from './known-apps.ts';
 import { movedPortOf, portInArguments } from './moved-port.ts';
@@ -69,7 +71,7 @@ export function surveyPods(pods: readonly PodFacts[], gateway: GatewayFile, node
     return { pod, origin, plan, rings: plan.rings, unfencedPorts: listedUnfencedPorts(facts, plan) };
   })
     .filter(({ pod }) => !pod.finished && (node === undefined || pod.node === node))
-    .sort((a, b) => compare(qualifiedName(a.pod), qualifiedName(b.pod)));
+    .sort((a, b) => compareText(qualifiedName(a.pod), qualifiedName(b.pod)));
   const rings = new Map<string, SurveyedMember[]>();
   for (const { pod, origin, plan, unfencedPorts } of planned) {
     for (const { cluster, port } of plan.rings ?? []) {
@@ -79,7 +81,7 @@ export function surveyPods(pods: readonly PodFacts[], gateway: GatewayFile, node
   }
   return {
     rings: [...rings]
-      .sort(([a], [b]) => compare(a, b))
+      .sort(([a], [b]) => compareText(a, b))
       .map(([cluster, all]) => {
         const members = all.filter(({ origin }) => origin.siblingOf === undefined);
         return {
@@ -122,10 +124,6 @@ export function whyMayBeSeveralRings(members: readonly Pick<Pod, 'labels' | 'ann
   const unannotated = members.filter(({ annotations }) => annotations['cluster'] === undefined);
   const apps = new Set(unannotated.flatMap(({ labels }) => labels[APP_NAME_LABEL] ?? []));
   if (apps.size < 2) return undefined;
-  const names = [...apps].sort(compare).join(', ');
+  const names = [...apps].sort(compareText).join(', ');
   return `its members belong to several apps (${names}): if these are separate rings, add {${APP_NAME_LABEL}} to gateway.cluster`;
-}
-
-function compare(a: string, b: string): number {
-  return a < b ? -1 : Number(a > b);
 }

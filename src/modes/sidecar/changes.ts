@@ -2,7 +2,9 @@
  * Computes the difference between two JSON values, in one of two forms. One is a JSON Patch (RFC 6902). The other is a
  * list of changes for editing a document's text, which can all be applied in one pass.
  */
+
 import { isDeepStrictEqual } from 'node:util';
+import { isRecord } from '../../base/process/json.ts';
 import type { Path } from '../../inputs/config/problem.ts';
 
 export type ManifestFields = Readonly<Record<string, unknown>>;
@@ -23,10 +25,6 @@ export type PatchOperation =
   | { readonly op: 'replace'; readonly path: string; readonly value: unknown }
   | { readonly op: 'remove'; readonly path: string };
 
-export function isFields(value: unknown): value is ManifestFields {
-  return typeof value === 'object' && value !== null && !Array.isArray(value);
-}
-
 /** Whether `value` is null, `[]` or `{}`. */
 export function isEmpty(value: unknown): boolean {
   return typeof value === 'object' && Object.keys(value ?? {}).length === 0;
@@ -36,7 +34,7 @@ export function isEmpty(value: unknown): boolean {
 export function withValue(root: unknown, [key, ...rest]: Path, value: unknown): unknown {
   if (key === undefined) return value;
   if (Array.isArray(root) && typeof key === 'number') return root.with(key, withValue(root[key], rest, value));
-  const fields = isFields(root) ? root : {};
+  const fields = isRecord(root) ? root : {};
   const entries = Object.entries({ ...fields, [key]: withValue(fields[key], rest, value) });
   return Object.fromEntries(entries.filter(([, one]) => one !== undefined));
 }
@@ -46,7 +44,7 @@ export function findChanges(before: unknown, after: unknown, path: Path = []): C
   const replaced: Change[] = [{ kind: 'replace', path, value: after }];
   if (isEmpty(before) || isEmpty(after)) return replaced;
   if (Array.isArray(before) && Array.isArray(after)) return listChanges(before, after, path) ?? replaced;
-  return isFields(before) && isFields(after) ? fieldChanges(before, after, path) : replaced;
+  return isRecord(before) && isRecord(after) ? fieldChanges(before, after, path) : replaced;
 }
 
 function fieldChanges(before: ManifestFields, after: ManifestFields, path: Path): Change[] {

@@ -4,12 +4,12 @@
  * pod's name.
  */
 
+import { isRecord } from '../../base/process/json.ts';
 import { valueAt } from '../../inputs/config/file/fields.ts';
 import { listOf } from '../../inputs/kubernetes/fields.ts';
 import { whyMeshTakes } from '../../inputs/kubernetes/mesh.ts';
 import { ANNOTATION_PREFIX } from '../../inputs/kubernetes/pod.ts';
 import { parseQuantity } from '../../inputs/kubernetes/quantity.ts';
-import { isFields } from './changes.ts';
 import { CONTAINER_NAMES, resourcesOf, VOLUME_NAMES } from './containers.ts';
 import {
   adminPortOf,
@@ -44,7 +44,7 @@ export function findObstacle(target: InjectionTarget, options: SidecarOptions): 
 function shape({ object, spec }: InjectionTarget): string | undefined {
   const list = ['containers', 'initContainers', 'volumes'].find((key) => !Array.isArray(spec[key] ?? []));
   if (list !== undefined) return `is not a valid pod: spec.${list} must be a list`;
-  const map = [['metadata'], ['metadata', 'annotations']].find((path) => !isFields(valueAt(object, path) ?? {}));
+  const map = [['metadata'], ['metadata', 'annotations']].find((path) => !isRecord(valueAt(object, path) ?? {}));
   if (map !== undefined) return `is not a valid pod: ${map.join('.')} must be a mapping`;
   return listOf(spec['containers']).length === 0
     ? 'has no containers: pass the complete manifest to ringfence inject'

@@ -1,9 +1,11 @@
 /** Reads and answers an AdmissionReview of admission.k8s.io/v1. No I/O. */
+
 import * as z from 'zod';
+import { isRecord } from '../../base/process/json.ts';
 import { formatPath } from '../../inputs/config/issues.ts';
 import { fieldsOf, textOf } from '../../inputs/kubernetes/fields.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
-import { isFields, type PatchOperation } from '../sidecar/changes.ts';
+import type { PatchOperation } from '../sidecar/changes.ts';
 import { readTarget } from '../sidecar/target.ts';
 
 const TYPE_META = { apiVersion: 'admission.k8s.io/v1', kind: 'AdmissionReview' } as const;
@@ -71,7 +73,7 @@ export function readReview(body: string): Review | string {
   }
   const { uid, kind, operation, namespace, dryRun: isDryRun, object } = data.request;
   if (kind.group !== '' || kind.kind !== 'Pod' || operation !== 'CREATE') return { uid, isDryRun, pod: undefined };
-  if (namespace === '' || !isFields(object)) return 'the review of a pod needs request.namespace and request.object';
+  if (namespace === '' || !isRecord(object)) return 'the review of a pod needs request.namespace and request.object';
   const { name, generateName } = fieldsOf(object['metadata']);
   const summary = { ...readTarget(object, { namespace }).pod, name: textOf(name) || `${textOf(generateName)}*` };
   return { uid, isDryRun, pod: { object, summary } };

@@ -2,8 +2,9 @@
  * Counts the datagrams that the kernel dropped because a UDP socket's receive buffer was full, which means that the
  * fence was flooded or too busy. The counts come from /proc, so nothing is counted on systems other than Linux.
  */
-import { readFileSync } from 'node:fs';
+
 import { readFile } from 'node:fs/promises';
+import { readOrEmpty } from '../../base/process/files.ts';
 import type { Counters } from '../../core/policy/counters.ts';
 import { parseAddress } from '../../core/protocol/address.ts';
 import type { Endpoint } from '../contract.ts';
@@ -97,7 +98,7 @@ async function readTables(): Promise<void> {
  * with the drops of its filter. The namespace's number lets the caller separate the two, as long as no other socket
  * overflows. Tests can replace `read`.
  */
-export function udpOverflows(read: (file: string) => string = readText): number | undefined {
+export function udpOverflows(read: (file: string) => string = readOrEmpty): number | undefined {
   const v4 = overflowsOf(read('/proc/net/snmp'));
   if (v4 === undefined) return undefined;
   const v6 = /^Udp6RcvbufErrors\s+(\d+)/m.exec(read('/proc/net/snmp6'))?.[1];
@@ -114,13 +115,4 @@ function overflowsOf(table: string): number | undefined {
     .map((line) => line.split(' '));
   const value = Number(values[names.indexOf('RcvbufErrors')]);
   return Number.isFinite(value) ? value : undefined;
-}
-
-/** Returns the file's text, or an empty string if the file does not exist or file descriptors have run out. */
-function readText(file: string): string {
-  try {
-    return readFileSync(file, 'utf8');
-  } catch {
-    return '';
-  }
 }

@@ -6,17 +6,10 @@
 import type { RejoinResponse } from '../../control/api/rejoin.ts';
 import type { FenceState } from '../../control/fence/state.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
-import { denyWrite, type WriteToken } from './auth.ts';
 import { type AdminRequest, type AdminResponse, failure, json } from './http.ts';
 import type { ProcessState } from './state.ts';
 
-export async function rejoinRing(
-  view: ProcessState,
-  request: AdminRequest,
-  writeToken: WriteToken,
-): Promise<AdminResponse> {
-  const denied = denyWrite(request, writeToken);
-  if (denied !== undefined) return denied;
+export async function rejoinRing(view: ProcessState, request: AdminRequest): Promise<AdminResponse> {
   const wanted = readBody(request.body);
   if (wanted === undefined) return failure(400, 'the body must be a JSON object whose only key is ring, a string');
   const rings = view.rings.list();

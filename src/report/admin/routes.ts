@@ -86,8 +86,8 @@ const ROUTES: Readonly<Record<string, Route>> = {
   '/api/v1/stage': {
     method: 'POST',
     what: 'change a stage: {"fence": "", "stage": "", "force": false}. To change a whole ring, replace "fence" with "label": the cluster label in hex. With "label", add "check": true for a dry run',
-    async answer(view, request, writeToken, feed) {
-      const response = await changeStage(view, request, writeToken);
+    async answer(view, request, _, feed) {
+      const response = await changeStage(view, request);
       if (response.status === 200) feed?.expire();
       return response;
     },
@@ -96,7 +96,6 @@ const ROUTES: Readonly<Record<string, Route>> = {
     method: 'POST',
     what: 'a gateway reports its rings to the leader',
     answer: (view, request, writeToken) =>
-      denyWrite(request, writeToken) ??
       view.report?.(request.body, tokenUsedBy(request, writeToken) ?? '') ??
       failure(404, 'this process is not a gateway installed by the Helm chart'),
   },
@@ -126,6 +125,8 @@ export async function route(
   // HEAD is a GET whose body the server leaves out.
   const method = request.method === 'HEAD' ? 'GET' : request.method;
   if (method !== found.method) return failure(405, `use ${found.method}`, { allow: found.method });
+  const denied = method === 'POST' ? denyWrite(request, writeToken) : undefined;
+  if (denied !== undefined) return denied;
   if (request.query.get('recheck') === 'true') await recheckFences(view, feed);
   return found.answer(view, request, writeToken, feed);
 }
@@ -139,9 +140,7 @@ async function recheckFences({ fences }: ProcessState, feed: OverviewFeed | unde
   if (haveNewAnswers.includes(true)) feed?.expire();
 }
 
-async function retire(view: ProcessState, request: AdminRequest, writeToken: WriteToken): Promise<AdminResponse> {
-  const denied = denyWrite(request, writeToken);
-  if (denied !== undefined) return denied;
+async function retire(view: ProcessState, request: AdminRequest): Promise<AdminResponse> {
   // A request's signature covers the body but not the path. So anyone who received a signed request for another path
   // could replay it to retire this gateway. To prevent that, require the write token itself instead of a signature.
   if (request.headers.authorization?.startsWith('Ringfence '))

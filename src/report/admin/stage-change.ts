@@ -17,21 +17,11 @@ import type { ShownObjection } from '../../control/api/steps.ts';
 import type { FenceState } from '../../control/fence/state.ts';
 import { STAGES, type Stage } from '../../core/policy/stage.ts';
 import { escapeText, hexOf } from '../../core/protocol/codec/text.ts';
-import { denyWrite, type WriteToken } from './auth.ts';
 import { type AdminRequest, type AdminResponse, failure, json } from './http.ts';
 import type { ProcessState } from './state.ts';
 
-/**
- * Responds once the change has taken effect in every thread. If `writeToken` is empty, only loopback clients are
- * authorised.
- */
-export async function changeStage(
-  view: ProcessState,
-  request: AdminRequest,
-  writeToken: WriteToken,
-): Promise<AdminResponse> {
-  const denied = denyWrite(request, writeToken);
-  if (denied !== undefined) return denied;
+/** Responds once the change has taken effect in every thread. */
+export async function changeStage(view: ProcessState, request: AdminRequest): Promise<AdminResponse> {
   const wanted = readRequest(request);
   if (typeof wanted === 'string') return failure(400, wanted);
   const { stage, force, check } = wanted;

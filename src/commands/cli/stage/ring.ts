@@ -4,15 +4,12 @@ import { EXIT, oneLine } from '../../../base/process/exit.ts';
 import { groupBy } from '../../../base/process/group-by.ts';
 import { paragraph } from '../../../base/terminal/layout.ts';
 import { print, Refusal } from '../../../base/terminal/print.ts';
-import { toned } from '../../../base/terminal/text.ts';
+import { namesText, toned } from '../../../base/terminal/text.ts';
 import type { FenceResult } from '../../../control/api/stage-change.ts';
 import { obstacleText } from '../client/obstacles.ts';
 import { effectsOfChange, reasonsForRefusal } from './objections.ts';
 import { restartWarnings } from './remark.ts';
 import { withoutResolvedObjections } from './resolved-objections.ts';
-
-/** The output names this many fences in one line, and only counts the rest. */
-const NAMES_MAX = 3;
 
 /**
  * Prints the result of a stage change. `rows` is the response from /api/v1/stage, with one row for each fence. Throws a
@@ -47,7 +44,5 @@ function reasonOf({ error = '', cuts, unknown }: FenceResult): string {
 }
 
 function namesOf(rows: readonly FenceResult[]): string {
-  const more = rows.length - NAMES_MAX;
-  const names = rows.slice(0, NAMES_MAX).map(({ fence }) => fence);
-  return `${names.join(', ')}${more > 0 ? ` and ${more} more` : ''}`;
+  return namesText(rows.map(({ fence }) => fence));
 }

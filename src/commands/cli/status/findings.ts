@@ -32,13 +32,6 @@ export function printReport(verdict: Verdict | undefined, parts: readonly (reado
  * shorter.
  */
 export const NAME_SHOWN_MAX_CHARS = 78;
-const NAMES_MAX = 3;
-
-/** Formats a list as "a, b, c and 4 more". */
-export function namesText(names: readonly string[], total = names.length): string {
-  const shown = names.slice(0, NAMES_MAX);
-  return `${shown.join(', ')}${total > shown.length ? ` and ${total - shown.length} more` : ''}`;
-}
 
 /** Whether the output has already shown a ring's verdict. `said` is the overall verdict at the top of the output. */
 export function isSaid(verdict: Verdict, said: Verdict | undefined): boolean {

@@ -6,7 +6,7 @@
 import { oneLine } from '../../../base/process/exit.ts';
 import { groupBy } from '../../../base/process/group-by.ts';
 import { type Block, field, firstOf, paragraph } from '../../../base/terminal/layout.ts';
-import { count, type Text, toned } from '../../../base/terminal/text.ts';
+import { count, namesText, type Text, toned } from '../../../base/terminal/text.ts';
 import { trafficText } from '../../../control/adoption/readiness/texts.ts';
 import type { PodRow } from '../../../control/api/overview.ts';
 import type {
@@ -25,7 +25,7 @@ import { noSuchRing } from '../client/admin.ts';
 import { findingsAt, findingText, problemsBesidePods } from '../client/findings.ts';
 import { type Choice, chosenRings, chosenVerdict } from '../client/overview.ts';
 import { signalFields } from '../client/signals.ts';
-import { belongingLines, namesText, readinessTone, waitSuffix } from './findings.ts';
+import { belongingLines, readinessTone, waitSuffix } from './findings.ts';
 import { remedyStepLines } from './ring-summary.ts';
 
 /** The maximum number of lines in a list of pods. The rest are only counted, and --json has all of them. */

@@ -2,7 +2,7 @@
 
 import { oneLine } from '../../../base/process/exit.ts';
 import { type Block, field, firstOf, paragraph } from '../../../base/terminal/layout.ts';
-import { count, type Text, toned } from '../../../base/terminal/text.ts';
+import { count, namesText, type Text, toned } from '../../../base/terminal/text.ts';
 import type { FenceStatus } from '../../../control/api/status.ts';
 import { isAliveOrSuspect } from '../../../core/gossip/members.ts';
 import type {
@@ -20,7 +20,7 @@ import { handoverLines } from '../client/handover.ts';
 import { obstacleText } from '../client/obstacles.ts';
 import { sentenceOf } from '../client/overview.ts';
 import { signalFields, signalsOf } from '../client/signals.ts';
-import { isSaid, namesText, readinessTone, waitSuffix } from './findings.ts';
+import { isSaid, readinessTone, waitSuffix } from './findings.ts';
 
 const NAME_WIDTH = 9;
 /**
@@ -106,7 +106,10 @@ function mergeLines({ arrivals, warnings }: Merge): Block[] {
 function alarmLine({ cluster, members, at, text }: Arrival): Block {
   const names = members.rows.map(({ name }) => name).sort();
   const time = `${at.slice(0, 19).replace('T', ' ')} UTC`;
-  return line(toned('bad', 'ALARM'), `${namesText(names, members.total)} joined from ${cluster} at ${time}. ${text}`);
+  return line(
+    toned('bad', 'ALARM'),
+    `${namesText(names, { total: members.total })} joined from ${cluster} at ${time}. ${text}`,
+  );
 }
 
 /** Members of this ring that have no fence, or have stopped sending the label. */
@@ -135,7 +138,7 @@ function deniedLines({ outsiders, knocks, ladder, merge }: RingOverview): Block[
   if (outsiders.total === 0) return [];
   const who = ({ name, address, cluster }: UnknownPeer) =>
     `${name === null ? '' : `${name} `}${address} (${cluster === null ? 'no label' : `member of ${cluster}`})`;
-  const senders = `Traffic from ${namesText(outsiders.rows.map(who), outsiders.total)}`;
+  const senders = `Traffic from ${namesText(outsiders.rows.map(who), { total: outsiders.total })}`;
   if (outsiders.rows.every(({ letIn }) => letIn === 0)) return [line('rejected', `${senders}.`)];
   if (knocks.kind === 'let_in' && ladder.stage === 'observe') {
     const outcome = 'Some of this traffic was allowed, because observe does not filter.';

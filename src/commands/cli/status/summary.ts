@@ -7,14 +7,14 @@
 import { groups } from '../../../base/process/group-by.ts';
 import { type Block, firstOf, paragraph } from '../../../base/terminal/layout.ts';
 import { table } from '../../../base/terminal/table.ts';
-import { clipped, count, type Text, toned } from '../../../base/terminal/text.ts';
+import { clipped, count, namesText, type Text, toned } from '../../../base/terminal/text.ts';
 import { formatEndpoint } from '../../../core/protocol/address.ts';
 import type { DowntimeOverview, MemberRow, RingOverview, Verdict } from '../../../report/admin/overview/model.ts';
 import { findingsAt, findingText } from '../client/findings.ts';
 import { handoverCell } from '../client/handover.ts';
 import { belongsText, shortOf } from '../client/overview.ts';
 import { signalCell } from '../client/signals.ts';
-import { NAME_SHOWN_MAX_CHARS, namesText, readinessTone } from './findings.ts';
+import { NAME_SHOWN_MAX_CHARS, readinessTone } from './findings.ts';
 import { READINESS, ringLines, type ShownRing } from './ring-summary.ts';
 
 /** The maximum number of rings that get a paragraph. The others have only a row in the table. */
