@@ -11,4 +11,4 @@ const CASES = readCases(
   ].join(';'),
 );
 
-t.test('verdicts agree with the apps', { skip: requireApps() }, (t) => runBatch(t, CASES, { jobs: CASES.length }));
+t.test('verdicts agree with the apps', { skip: requireApps(CASES) }, (t) => runBatch(t, CASES, { jobs: CASES.length }));

@@ -39,6 +39,7 @@ export const TOOLS = {
   },
   serf: { for: 'serf agents', works: () => works('serf', ['version']) },
   'prometheus-alertmanager': { for: 'Alertmanagers', works: () => works('prometheus-alertmanager', ['--version']) },
+  consul: { for: 'Consul agents', works: () => works('consul', ['version']) },
   prometheus: { for: 'the queries of the dashboard', works: () => works('prometheus', ['--version']) },
   promtool: { for: 'the alerts', works: () => works('promtool', ['--version']) },
   tcpdump: { for: 'captures of live rings', works: () => works('tcpdump', ['--version']) },

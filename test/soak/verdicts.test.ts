@@ -13,7 +13,7 @@ for (const [name, value] of Object.entries({ COUNT, JOBS }))
   if (!/^[1-9]\d{0,3}$/.test(value)) throw new Error(`${name} is "${value}", and must be from 1 to 9999`);
 const cases = CASES === undefined ? drawCases(SEED, Number(COUNT)) : readCases(CASES);
 
-t.test('verdicts agree with the apps', { skip: requireApps() }, async (t) => {
+t.test('verdicts agree with the apps', { skip: requireApps(cases) }, async (t) => {
   say(`${cases.length} cases of ${CASES === undefined ? `seed ${SEED}` : 'a replay'}`);
   await runBatch(t, cases, { jobs: Number(JOBS), waitsForLowLoad: true, commit: COMMIT });
 });

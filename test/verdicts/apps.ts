@@ -1,5 +1,5 @@
-/** Real Serf, dskit and Alertmanager members with their default timers, and how to read their member tables. */
-import { randomBytes } from 'node:crypto';
+/** Real Serf, dskit, Alertmanager and Consul members with their default timers, and how to read their member tables. */
+import { createHash, randomBytes } from 'node:crypto';
 import { chmodSync } from 'node:fs';
 import { fetchIn } from '../lab/http.ts';
 import type { Host, Lab } from '../lab/lab.ts';
@@ -8,7 +8,7 @@ import type { Case } from './draw.ts';
 
 /** The apps run as `nobody`, because a fence on a host recognises its app by the user. */
 export const APP_USER = { name: 'nobody', uid: 65_534 } as const;
-export const GOSSIP_PORTS = { serf: 7946, dskit: 7946, alertmanager: 9094 } as const;
+export const GOSSIP_PORTS = { serf: 7946, dskit: 7946, alertmanager: 9094, consul: 8301 } as const;
 const ALERTMANAGER_API = 'http://127.0.0.1:9093/api/v2';
 const TIMEOUT_MS = 4_000;
 
@@ -22,7 +22,18 @@ export interface App {
   leave(): Promise<void>;
 }
 
-export interface Launch {
+/** How a member differs from the others. */
+export interface Oddity {
+  /** The address that it advertises instead of its own. */
+  readonly advertises?: string;
+  /** Whether it alone has a gossip key. */
+  readonly hasKey?: boolean;
+  /** The name of the member whose Consul node ID it uses. */
+  readonly idOf?: string;
+  readonly datacenter?: string;
+}
+
+export interface Launch extends Oddity {
   readonly lab: Lab;
   readonly host: Host;
   /** The addresses to join. */
@@ -33,30 +44,45 @@ export interface Launch {
 
 /** Each member gets enough incompressible state that a push/pull needs full-size packets. */
 export const START_APP: Readonly<Record<Case['app'], (launch: Launch) => Promise<App>>> = {
-  async serf({ host, seeds }) {
-    const flags = [`-node=${host.name}`, `-bind=${host.ipv4}`, '-log-level=debug', `-tag=filler=${filler(450)}`];
-    const process = host.spawn('serf', ['agent', ...flags, ...seeds.map((seed) => `-retry-join=${seed}`)], APP_USER);
+  async serf({ host, seeds, advertises = host.ipv4, hasKey }) {
+    const flags = [
+      `-node=${host.name}`,
+      `-bind=${host.ipv4}`,
+      `-advertise=${advertises}`,
+      `-tag=filler=${filler(450)}`,
+      ...agentFlags(seeds, hasKey),
+    ];
+    const process = host.spawn('serf', ['agent', ...flags], APP_USER);
     await process.waitFor(/Serf agent running/);
-    return {
-      process,
-      name: host.name,
-      // Serf logs every change of its table, and `serf members` would cost a process for each poll.
-      async alive() {
-        const alive = new Set<string>();
-        for (const line of process.lines()) {
-          const [, change, name = ''] = /serf: EventMember(Join|Leave|Failed): (\S+)/.exec(line) ?? [];
-          if (change === 'Join') alive.add(name);
-          else alive.delete(name);
-        }
-        return [...alive];
-      },
-      leave: () => process.kill('SIGINT'),
-    };
+    return { process, name: host.name, alive: async () => aliveInLog(process), leave: () => process.kill('SIGINT') };
   },
 
-  async dskit({ host, seeds, dskitPod }) {
+  /** The first member is the server. Consul's own tags are large enough. */
+  async consul({ lab, host, seeds, advertises = host.ipv4, hasKey, idOf = host.name, datacenter = 'dc1' }) {
+    const data = lab.directory(`${host.name}-data`);
+    chmodSync(data, 0o777);
+    const flags = [
+      `-node=${host.name}`,
+      `-node-id=${createHash('md5')
+        .update(idOf)
+        .digest('hex')
+        .replace(/^(.{8})(.{4})(.{4})(.{4})/, '$1-$2-$3-$4-')}`,
+      `-datacenter=${datacenter}`,
+      `-bind=${host.ipv4}`,
+      `-advertise=${advertises}`,
+      `-data-dir=${data}`,
+      '-hcl=disable_update_check=true leave_on_terminate=true ports { serf_wan=-1 dns=-1 }',
+      ...(seeds.length === 0 ? ['-server', '-bootstrap'] : []),
+      ...agentFlags(seeds, hasKey),
+    ];
+    const process = host.spawn('consul', ['agent', ...flags], APP_USER);
+    await process.waitFor(/Consul agent running/);
+    return { process, name: host.name, alive: async () => aliveInLog(process), leave: () => process.kill('SIGTERM') };
+  },
+
+  async dskit({ host, seeds, dskitPod, advertises = host.ipv4 }) {
     const env = { INGESTER_FLAGS: '-ingester.final-sleep=0s -ingester.min-ready-duration=0s' };
-    const process = host.spawn(dskitPod, [host.name, host.name, host.ipv4, ...seeds], { uid: APP_USER.uid, env });
+    const process = host.spawn(dskitPod, [host.name, host.name, advertises, ...seeds], { uid: APP_USER.uid, env });
     await process.waitFor(/instance not found in ring|auto-joining cluster|joining memberlist cluster/);
     return {
       process,
@@ -66,7 +92,7 @@ export const START_APP: Readonly<Record<Case['app'], (launch: Launch) => Promise
     };
   },
 
-  async alertmanager({ lab, host, seeds }) {
+  async alertmanager({ lab, host, seeds, advertises = host.ipv4 }) {
     const storage = lab.directory(`${host.name}-data`);
     chmodSync(storage, 0o777);
     const config = lab.file(`${host.name}.yml`, 'route: {receiver: none}\nreceivers: [{name: none}]\n');
@@ -75,6 +101,7 @@ export const START_APP: Readonly<Record<Case['app'], (launch: Launch) => Promise
       `--storage.path=${storage}`,
       '--web.listen-address=127.0.0.1:9093',
       `--cluster.listen-address=${host.ipv4}:${GOSSIP_PORTS.alertmanager}`,
+      `--cluster.advertise-address=${advertises}:${GOSSIP_PORTS.alertmanager}`,
       '--log.level=debug',
       ...seeds.map((seed) => `--cluster.peer=${seed}:${GOSSIP_PORTS.alertmanager}`),
     ];
@@ -91,6 +118,23 @@ export const START_APP: Readonly<Record<Case['app'], (launch: Launch) => Promise
     };
   },
 };
+
+/** The flags that Serf and Consul share. */
+function agentFlags(seeds: readonly string[], hasKey = false): string[] {
+  const key = hasKey ? [`-encrypt=${randomBytes(32).toString('base64')}`] : [];
+  return ['-log-level=debug', ...key, ...seeds.map((seed) => `-retry-join=${seed}`)];
+}
+
+/** Serf and Consul log every change of their table, and their `members` commands would cost a process for each poll. */
+function aliveInLog(process: LabProcess): string[] {
+  const alive = new Set<string>();
+  for (const line of process.lines()) {
+    const [, change, name = ''] = /serf: EventMember(Join|Leave|Failed): (\S+)/.exec(line) ?? [];
+    if (change === 'Join') alive.add(name);
+    else alive.delete(name);
+  }
+  return [...alive];
+}
 
 async function getJson<T>(host: Host, url: string): Promise<T> {
   return JSON.parse(await fetchIn(host, url, { timeoutMs: TIMEOUT_MS })) as T;

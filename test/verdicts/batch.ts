@@ -29,8 +29,9 @@ export interface BatchOptions {
   readonly commit?: string | undefined;
 }
 
-export function requireApps(): string | false {
-  return requireTools([...LAB_TOOLS, 'setcap', 'go', 'serf', 'prometheus-alertmanager']);
+export function requireApps(cases: readonly Case[]): string | false {
+  const consul = cases.some(({ app }) => app === 'consul') ? (['consul'] as const) : [];
+  return requireTools([...LAB_TOOLS, 'setcap', 'go', 'serf', 'prometheus-alertmanager', ...consul]);
 }
 
 export async function runBatch(t: Test, cases: readonly Case[], options: BatchOptions): Promise<void> {

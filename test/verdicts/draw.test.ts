@@ -17,7 +17,7 @@ t.test('a long list has every choice of every axis, and is read back as it was p
 });
 
 t.test('a case that cannot be run is refused with the reason', async (t) => {
-  t.throws(() => readCases(''), /"" does not fit "serf\|dskit\|alertmanager host\|/);
+  t.throws(() => readCases(''), /"" does not fit "serf\|dskit\|alertmanager\|consul host\|/);
   t.throws(() => readCases('serf host dns enforce pause'), /does not fit ".* 3s\|8s"/);
   t.throws(() => readCases('serf host dns enforce rollout twice'), /does not fit/);
   t.throws(() => readCases('serf host cidr enforce lose-source drop at-rest'), /a CIDR has no source to lose/);

@@ -1,7 +1,7 @@
 /** The cases of the verdict test: drawn from a seed, printed, and read again for a replay. Pure. */
 import { createDice } from '../days/draw.ts';
 
-export const APPS = ['serf', 'dskit', 'alertmanager'] as const;
+export const APPS = ['serf', 'dskit', 'alertmanager', 'consul'] as const;
 export const DEPLOYMENTS = ['host', 'sidecar', 'gateway'] as const;
 const ALLOWLISTS = ['dns', 'pods', 'cidr'] as const;
 /** Most rings run at `enforce`, so it is drawn most often. */
@@ -10,8 +10,8 @@ const STAGES = ['observe', 'accept', 'label', 'enforce', 'enforce', 'enforce'] a
 interface Shape {
   /** How often it is drawn, compared with the others. */
   readonly weight: number;
-  /** What is at fault: the network of both rings, one fence, the source of the allowlist, or nothing. */
-  readonly fault: 'network' | 'fence' | 'source' | 'none';
+  /** What is at fault: the network or an app of both rings, one fence, the source of the allowlist, or nothing. */
+  readonly fault: 'network' | 'app' | 'fence' | 'source' | 'none';
   /** The choices for each of its words. Each word is an independent axis. */
   readonly words: readonly (readonly string[])[];
 }
@@ -29,6 +29,15 @@ export const EVENTS = {
       ['any-size', 'any-size', 'over-400', 'over-1200'],
     ],
   },
+  nat: {
+    weight: 4,
+    fault: 'network',
+    words: [
+      ['forwards-both', 'forwards-tcp', 'forwards-udp', 'forwards-nothing'],
+      ['masquerades', 'routes'],
+    ],
+  },
+  refusal: { weight: 4, fault: 'app', words: [['same-id', 'datacenter', 'key']] },
   setting: {
     weight: 5,
     fault: 'fence',
@@ -49,6 +58,7 @@ export const EVENTS = {
   rollout: { weight: 2, fault: 'none', words: [] },
   'scale-down': { weight: 1, fault: 'none', words: [] },
   pause: { weight: 2, fault: 'none', words: [['3s', '8s']] },
+  starve: { weight: 3, fault: 'none', words: [['frozen-15s', 'frozen-70s', 'throttled']] },
   'idle-pod': { weight: 1, fault: 'none', words: [] },
   foreign: { weight: 1, fault: 'none', words: [] },
 } as const satisfies Record<string, Shape>;
@@ -73,7 +83,11 @@ function misfit({ app, deployment, allowlist, stage, event, words }: Case): stri
     'a gateway allows the pods of its ring': deployment === 'gateway' && allowlist !== 'pods',
     'a host has no pods': deployment === 'host' && allowlist === 'pods',
     'a CIDR has no source to lose': event === 'lose-source' && allowlist === 'cidr',
-    'dskit sends no UDP': app === 'dskit' && has('udp'),
+    'dskit sends no UDP': app === 'dskit' && (has('udp') || has('forwards-udp')),
+    'only Consul has node IDs and datacenters': app !== 'consul' && (has('same-id') || has('datacenter')),
+    'only Serf and Consul have gossip keys': has('key') && app !== 'serf' && app !== 'consul',
+    'above observe, the allowlist must include the NAT address':
+      event === 'nat' && stage !== 'observe' && allowlist !== 'cidr',
     'only TCP can stall': has('stall') && !has('tcp'),
     'only a host has a user': has('user') && deployment !== 'host',
     'a gateway has no allowlist for one pod': has('allowlist') && deployment === 'gateway',
@@ -84,7 +98,7 @@ function misfit({ app, deployment, allowlist, stage, event, words }: Case): stri
   return Object.keys(rules).find((why) => rules[why]);
 }
 
-/** More than half of all combinations fit, and at least one in twenty for each event. */
+/** More than half of all combinations fit, and at least one in fifty for each event. */
 const ATTEMPTS_MAX = 1_000;
 
 /** A longer list of the same seed begins with the same cases. */

@@ -1,9 +1,11 @@
 /** What each event does to a ring. The fenced ring and its twin get the same event. */
+
 import { setTimeout as sleep } from 'node:timers/promises';
-import { GOSSIP_PORTS } from './apps.ts';
+import { GOSSIP_PORTS, type Oddity } from './apps.ts';
 import { UNFENCED } from './deployments.ts';
 import type { Case, EventKind } from './draw.ts';
 import { firewallTable } from './firewall.ts';
+import { addNat, NAT_ADDRESS } from './nat.ts';
 import { RING_SIZE, type Ring } from './ring.ts';
 
 /** An event happens to the last member, or to a new one. If it has one peer, that is the first member. */
@@ -11,6 +13,20 @@ const [PEER, TARGET, NEWCOMER] = [1, RING_SIZE, RING_SIZE + 1];
 
 /** As with minReadySeconds. A dskit member that is stopped right after it has started cannot announce its leave. */
 const READY_AFTER_MS = 5_000;
+
+const REFUSED: Readonly<Record<string, Oddity>> = {
+  'same-id': { idOf: `member-${TARGET}` },
+  datacenter: { datacenter: 'dc2' },
+  key: { hasKey: true },
+};
+
+/** How a starved fence is stopped. A throttled one runs for a tenth of each second, as under a low CPU limit. */
+const STARVATIONS = {
+  'frozen-15s': { times: 1, stoppedMs: 15_000 },
+  'frozen-70s': { times: 1, stoppedMs: 70_000 },
+  throttled: { times: 100, stoppedMs: 900 },
+};
+const RUNNING_MS = 100;
 
 export const RUN_EVENT: Readonly<Record<EventKind, (ring: Ring, words: readonly string[]) => Promise<void>>> = {
   async network(ring, words) {
@@ -22,6 +38,21 @@ export const RUN_EVENT: Readonly<Record<EventKind, (ring: Ring, words: readonly 
     const addresses = peers.map(({ ipv4 }) => ipv4);
     if (direction !== 'out') target.exec('nft', [firewallTable(words, addresses, port)]);
     if (direction !== 'in') for (const peer of peers) peer.exec('nft', [firewallTable(words, [target.ipv4], port)]);
+  },
+
+  /** A new member advertises an address that another host may forward to it. */
+  async nat(ring, words) {
+    const host = ring.addHost(NEWCOMER);
+    const peers = ring.members().map((member) => member.host);
+    addNat(ring.lab, host, peers, GOSSIP_PORTS[ring.case.app], words);
+    await ring.deployment.fence(host);
+    await ring.start(NEWCOMER, ring.members(), { advertises: NAT_ADDRESS });
+  },
+
+  /** The gossip of a new member is delivered, but the apps refuse it. */
+  async refusal(ring, [why = '']) {
+    await ring.deployment.fence(ring.addHost(NEWCOMER));
+    await ring.start(NEWCOMER, ring.members(), REFUSED[why]);
   },
 
   async setting(ring, [mistake, when]) {
@@ -58,6 +89,21 @@ export const RUN_EVENT: Readonly<Record<EventKind, (ring: Ring, words: readonly 
     process.kill(pid, 'SIGSTOP');
     await sleep(Number.parseInt(duration, 10) * 1_000);
     process.kill(pid, 'SIGCONT');
+  },
+
+  /** The fence of one member, or the gateway, gets too little CPU time. */
+  async starve(ring, [how]) {
+    const fence = ring.deployment.reporters().at(-1)?.process;
+    if (fence === undefined) return;
+    const { times, stoppedMs } = STARVATIONS[how as keyof typeof STARVATIONS];
+    for (let i = 0; i < times; i++) {
+      if (times === 1) ring.frozen.add(fence);
+      process.kill(fence.pid, 'SIGSTOP');
+      await sleep(stoppedMs);
+      process.kill(fence.pid, 'SIGCONT');
+      ring.frozen.delete(fence);
+      await sleep(RUNNING_MS);
+    }
   },
 
   /** A pod that is listed and fenced never opens its gossip port. */

@@ -13,7 +13,7 @@ function reading(says: 'healthy' | 'problem' | 'neither', more: Partial<Reading>
 
 /** Returns the rules that were violated. */
 function violated(event: string, recording: Partial<Recording>): string[] {
-  const [drawn] = readCases(`serf sidecar dns enforce ${event}`) as [Case];
+  const [drawn] = readCases(`serf sidecar ${event.startsWith('nat') ? 'cidr' : 'dns'} enforce ${event}`) as [Case];
   const { violations } = judge(drawn, { fenced: [], twin: [], readings: [], involved: [], ...recording });
   return violations.map((text) => text.slice(0, text.indexOf(':')));
 }
@@ -50,4 +50,11 @@ t.test('healthy apps get no problem, unless Ringfence or its sources have a faul
 t.test('no surface may say healthy once a source has been lost for 90 s', async (t) => {
   const check = (atMs: number) => violated('lose-source drop at-rest', { readings: [reading('healthy', { atMs })] });
   t.strictSame([check(89_000), check(90_000)], [[], ['source lost']]);
+});
+
+t.test('a member behind NAT is never said to advertise a wrong address', async (t) => {
+  const check = (detail: string) =>
+    violated('nat forwards-tcp routes', { fenced: LASTING, twin: LASTING, readings: [reading('problem', { detail })] });
+  t.strictSame(check('split(wrong_address)'), ['guessed cause']);
+  t.strictSame(check('unsure(udp_blocked)'), []);
 });

@@ -22,7 +22,13 @@ export interface Judgement {
   readonly violations: readonly string[];
 }
 
-type Rule = 'false healthy' | 'Ringfence not named' | 'harmed without a fault' | 'false problem' | 'source lost';
+type Rule =
+  | 'false healthy'
+  | 'Ringfence not named'
+  | 'harmed without a fault'
+  | 'false problem'
+  | 'source lost'
+  | 'guessed cause';
 
 export function judge(drawn: Case, recording: Recording): Judgement {
   const { fault } = EVENTS[drawn.event];
@@ -42,7 +48,7 @@ export function judge(drawn: Case, recording: Recording): Judgement {
     const informed = whileUnhealthy.filter((reading) => mustKnow(drawn, reading, recording));
     apply('false healthy', summarise(informed.filter(({ saysHealthy }) => saysHealthy)));
   }
-  if (isUnhealthy && wereHealthy(twin, fault !== 'network')) {
+  if (isUnhealthy && wereHealthy(twin, fault !== 'network' && fault !== 'app')) {
     apply('Ringfence not named', summarise(lastOverviewsWithoutBlame(whileUnhealthy)));
     if (!isRingfenceAtFault) apply('harmed without a fault', [fenced.at(-1)?.text ?? '']);
   }
@@ -50,6 +56,9 @@ export function judge(drawn: Case, recording: Recording): Judgement {
     apply('false problem', summarise(readings.filter(({ saysProblem }) => saysProblem)));
   if (fault === 'source')
     apply('source lost', summarise(readings.filter((one) => one.atMs >= UNHEALTHY_MS && one.saysHealthy)));
+  // From inside, a wrong address looks the same as NAT that forwards nothing, or as a firewall.
+  if (drawn.event === 'nat')
+    apply('guessed cause', summarise(readings.filter(({ detail }) => detail.includes('wrong_address'))));
 
   const otherwise = isHealthy ? 'healthy' : 'unclear';
   return { apps: isUnhealthy ? 'unhealthy' : otherwise, rules, violations };

@@ -142,8 +142,9 @@ class Run {
   }
 
   async #askAdminApis(): Promise<Reading[]> {
-    const { deployment } = this.#fenced;
-    const answers = deployment.reporters().map((reporter) =>
+    const { deployment, frozen } = this.#fenced;
+    const running = deployment.reporters().filter(({ process }) => !frozen.has(process));
+    const answers = running.map((reporter) =>
       askAdminApi(reporter, this.#elapsed).catch((error: unknown) => {
         // The event may have stopped this fence during the request.
         if (deployment.reporters().some(({ process }) => process === reporter.process)) throw error;

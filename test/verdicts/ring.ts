@@ -1,7 +1,9 @@
 /** One ring of real members in a lab of its own. It collects their symptoms for the oracle. */
+
 import { eventually } from '../interop/alertmanagers.ts';
 import type { Host, Lab } from '../lab/lab.ts';
-import { type App, START_APP } from './apps.ts';
+import type { LabProcess } from '../lab/process.ts';
+import { type App, type Oddity, START_APP } from './apps.ts';
 import type { Deployment } from './deployments.ts';
 import type { Case } from './draw.ts';
 import { readLogLine, type Symptom } from './oracle.ts';
@@ -27,6 +29,8 @@ export class Ring {
   readonly lab: Lab;
   readonly deployment: Deployment;
   readonly case: Case;
+  /** The fences' processes that are frozen, and therefore cannot be asked. */
+  readonly frozen = new Set<LabProcess>();
   readonly #dskitPod: string;
   readonly #members = new Map<number, Member>();
   /** The names and addresses of the members that were stopped. */
@@ -65,16 +69,16 @@ export class Ring {
   }
 
   /** Starts the app on the host of that number. */
-  async start(number: number, seeds = this.members()): Promise<void> {
+  async start(number: number, seeds = this.members(), oddity: Oddity = {}): Promise<void> {
     const host = this.lab.host(`member-${number}`);
-    const app = await this.launch(host, seeds);
+    const app = await this.launch(host, seeds, oddity);
     this.#members.set(number, { host, app, startedMs: Date.now(), known: new Set(), linesRead: 0 });
   }
 
   /** Starts an app that is not expected to become a member. */
-  launch(host: Host, seeds: readonly Member[]): Promise<App> {
+  launch(host: Host, seeds: readonly Member[], oddity: Oddity = {}): Promise<App> {
     const addresses = seeds.map((seed) => seed.host.ipv4);
-    return START_APP[this.case.app]({ lab: this.lab, host, seeds: addresses, dskitPod: this.#dskitPod });
+    return START_APP[this.case.app]({ lab: this.lab, host, seeds: addresses, dskitPod: this.#dskitPod, ...oddity });
   }
 
   /** Lets a member leave gracefully, and removes its host. */
