@@ -488,7 +488,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: UDP between members is blocked while TCP works, so updates spread only with the next push/pull."
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: UDP between members is lost while TCP works, so updates spread only with the next push/pull."
           description: Run `ringfence status` for the details. Open the gossip port for UDP in both directions, in firewalls, security groups and NetworkPolicies.
           runbook_url: docs/oncall/findings.md#ringfenceudpblocked
       - alert: RingfenceMemberFlapping
@@ -500,15 +500,6 @@ groups:
           summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: A member is repeatedly marked suspect and then recovers, because pings or acks are lost or late."
           description: Run `ringfence status` for the details. Check the member and the peers that suspect it for a one-way firewall or NetworkPolicy, packet loss, CPU throttling and restarts.
           runbook_url: docs/oncall/findings.md#ringfencememberflapping
-      - alert: RingfenceSeveralRings
-        expr: max by (cluster, ring, code) (ringfence_finding{code=~"several_rings"})
-        for: 15m
-        labels:
-          severity: warning
-        annotations:
-          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: The pods with this ring name may form several rings. The fences do not isolate those rings from each other."
-          description: Run `ringfence status` for the details. Give each ring a unique name with the annotation `ringfence.dev/cluster`.
-          runbook_url: docs/oncall/findings.md#ringfenceseveralrings
       - alert: RingfenceNotGossip
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"not_gossip"})
         for: 15m
@@ -518,6 +509,15 @@ groups:
           summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: The traffic on the fenced port is not memberlist gossip. For example, Alloy gossips over HTTP/2."
           description: Run `ringfence status` for the details. Move the fence to the app's memberlist port, or remove it. At accept or higher, it rejects this traffic.
           runbook_url: docs/oncall/findings.md#ringfencenotgossip
+      - alert: RingfenceSeveralRings
+        expr: max by (cluster, ring, code) (ringfence_finding{code=~"several_rings"})
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: The pods with this ring name may form several rings. The fences do not isolate those rings from each other."
+          description: Run `ringfence status` for the details. Give each ring a unique name with the annotation `ringfence.dev/cluster`.
+          runbook_url: docs/oncall/findings.md#ringfenceseveralrings
       - alert: RingfenceMembersUnknown
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"members_unknown"})
         for: 1h

@@ -1,6 +1,7 @@
 /** One fence. It combines the filtering rules, the data path, gossip inspection and the rollout of stages. */
 
 import { isDeepStrictEqual } from 'node:util';
+import { CAUSE_MAX_BYTES } from '../../core/gossip/history/kinds.ts';
 import { NO_OTHER_PODS, type OtherPods, trackOtherPods } from '../../core/gossip/merge/other-pods.ts';
 import { createPeerTable, type PeerTable, peerTableBytes } from '../../core/gossip/peers.ts';
 import { isLabelProofAt } from '../../core/policy/admission.ts';
@@ -46,9 +47,6 @@ import type { FenceState } from './state.ts';
 import { SymptomWatch } from './symptoms.ts';
 import { trackUnfencedStart } from './unfenced-start.ts';
 import { UnstoppedPeers } from './unstopped-peers.ts';
-
-/** The maximum length of an error message in the log. */
-const CAUSE_BYTES = 200;
 
 interface Secrets {
   readonly keys: GossipKeys;
@@ -430,7 +428,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState {
    * app itself sees only a reset or a read timeout.
    */
   #noteFailedDial(dial: FailedDial): void {
-    const message = `cannot connect to ${formatEndpoint(dial.peer)} for the app: ${escapeText(dial.cause, CAUSE_BYTES)}`;
+    const message = `cannot connect to ${formatEndpoint(dial.peer)} for the app: ${escapeText(dial.cause, CAUSE_MAX_BYTES)}`;
     this.context.onFault({ code: 'dial_failed', message });
     this.symptoms.noteFailedDial(dial);
   }

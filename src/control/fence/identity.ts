@@ -190,7 +190,7 @@ export function composeIdentity(parts: Parts, adoption: AdoptionParts): FenceIde
       // The fence updates `lastHeardMs` by looking at each frame's source address. That does not work if the member
       // shares its address with another member, or sends from an address that it does not advertise. A ping contains
       // the sender's name, so also use the time of the member's last ping.
-      const lastHeardMs = Math.max(member.lastHeardMs ?? 0, gossip.pingedMs(member.name));
+      const lastHeardMs = Math.max(member.lastHeardMs ?? 0, gossip.wrongAddresses.pingedMs(member.name));
       return member.app ? [] : { ...member, lastHeardMs };
     }) ?? [];
   const probeOwnership = async (address: string) =>

@@ -85,6 +85,7 @@ export class SymptomWatch {
       failingPeers: ofMembers.failingPeers.map((peer) => this.#withKnownCause(peer)),
       failedJoins: this.#failedJoins(nowMs).map((join) => this.#withKnownCause(join)),
       blocked: this.#blockedPeers(nowMs),
+      stall: this.#history.lastStall(nowMs),
     };
   }
 
@@ -94,7 +95,10 @@ export class SymptomWatch {
     const missing = this.#missingMembers();
     this.#missing = isAppUp && knowsMembers(situation) ? missing : [];
     this.#isAlone = !situation.evidence.some(isAliveOrSuspect);
-    if (!this.#isAlone || !isAppUp) this.#history.forget('join');
+    if (!this.#isAlone || !isAppUp) {
+      this.#history.forget('join');
+      this.#history.forget('errorResponse');
+    }
     if (this.#isAlone && this.#mayHavePeer(missing, nowMs)) this.#lacksPeerSinceMs ??= nowMs;
     else this.#lacksPeerSinceMs = undefined;
   }
@@ -176,7 +180,7 @@ export class SymptomWatch {
   #withKnownCause(peer: FailingPeer): FailingPeer {
     const { address, result } = peer;
     if (result === 'rejected') return { ...peer, reason: this.#history.get('rejection', { address })?.detail.reason };
-    if (result === 'completed') return { ...peer, peerError: this.#parts.inspection.gossip?.peerErrors.last(address) };
+    if (result === 'completed') return { ...peer, peerError: this.#history.get('errorResponse', { address })?.detail };
     return peer;
   }
 
@@ -191,7 +195,8 @@ export class SymptomWatch {
     const rows = latestByAddress(withIdlePods(situation));
     const ringId = ringIdOf(settings.current);
     const foreignSenders = rejections.foreignPeers(nowMs);
-    const isListStale = staleSources(admission.sources(), situation.watchedSinceMs, nowMs).length > 0;
+    const stall = this.#history.lastStall(nowMs);
+    const isListStale = staleSources(admission.sources(), situation.watchedSinceMs, nowMs, stall).length > 0;
     return lasting.flatMap((series) => {
       const { address } = series;
       const pod = env.podAt?.(address);

@@ -75,14 +75,11 @@ export class FailureProbes {
       .all('exchange')
       .filter(({ lastingMs, lastMs }) => lastingMs !== undefined || nowMs - lastMs < APP_RETRIES_WITHIN_MS);
     const datagrams = history.lasting('lostDatagram').filter(({ lastMs }) => nowMs - lastMs >= APP_RETRIES_WITHIN_MS);
-    const probes: Probe[] = [];
-    for (const series of history.all('dial'))
-      probes.push({ series, send: (round, target) => this.#repeatDial(series, round, target) });
-    for (const series of exchanges)
-      probes.push({ series, send: (round, target) => this.#repeatExchange(series, round, target) });
-    for (const series of datagrams)
-      probes.push({ series, send: (round, target) => this.#repeatDatagram(series, round, target) });
-    return probes;
+    return [
+      ...history.all('dial').map((series) => ({ series, send: this.#repeatDial.bind(this, series) })),
+      ...exchanges.map((series) => ({ series, send: this.#repeatExchange.bind(this, series) })),
+      ...datagrams.map((series) => ({ series, send: this.#repeatDatagram.bind(this, series) })),
+    ];
   }
 
   async #repeatDial(series: FailureSeries<'dial'>, round: PingRound, target: ProbeTarget): Promise<void> {

@@ -1,4 +1,5 @@
 /** Finds the sources of the allowlist that keep failing. The allowlist may then lack new members. No I/O. */
+import { observedMs, type Stall } from '../../core/gossip/history/peer-history.ts';
 import type { Source } from '../../core/policy/source.ts';
 import type { SourceStatus } from '../../inputs/discovery/resolver.ts';
 
@@ -13,9 +14,14 @@ interface StaleSource extends Source {
 }
 
 /** A source that has never responded counts as failing since `startedMs`. */
-export function staleSources(sources: readonly SourceStatus[], startedMs: number, nowMs: number): StaleSource[] {
+export function staleSources(
+  sources: readonly SourceStatus[],
+  startedMs: number,
+  nowMs: number,
+  stall: Stall,
+): StaleSource[] {
   return sources
     .filter(({ problem }) => problem !== undefined)
     .map(({ kind, name, lastSuccessMs }) => ({ kind, name, sinceMs: Math.max(lastSuccessMs, startedMs) }))
-    .filter(({ sinceMs }) => nowMs - sinceMs >= STALE_AFTER_MS);
+    .filter(({ sinceMs }) => observedMs(sinceMs, nowMs, stall) >= STALE_AFTER_MS);
 }

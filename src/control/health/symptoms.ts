@@ -1,6 +1,6 @@
 import type { Tuple } from '../../core/gossip/gossip.ts';
-import type { ExchangeResult } from '../../core/gossip/history/kinds.ts';
-import type { PeerError } from '../../core/gossip/peer-errors.ts';
+import type { ExchangeResult, FailureDetails } from '../../core/gossip/history/kinds.ts';
+import type { Stall } from '../../core/gossip/history/peer-history.ts';
 import type { RejectReason } from '../../core/policy/reason.ts';
 
 /** A peer that shows a symptom. Symptoms are only reported, and feed no decision. */
@@ -20,13 +20,15 @@ export interface FailedConnection {
   readonly cause?: string | undefined;
   /** Why the app's own fence rejected the connection. */
   readonly reason?: RejectReason | undefined;
-  readonly peerError?: PeerError | undefined;
+  readonly peerError?: FailureDetails['errorResponse'] | undefined;
 }
 
 export interface FlappingMember extends AffectedMember {
   /** How many suspicions the member has refuted, and the time of the last one. */
   readonly count: number;
   readonly lastMs: number;
+  /** How long the member is known to have been running since then. */
+  readonly runningMs: number;
   /** Empty if the suspicions were seen only in member tables. */
   readonly accusers: readonly string[];
   /**
@@ -42,15 +44,15 @@ export interface BlockedPeer extends AffectedPeer {
   readonly isMember: boolean;
 }
 
-/** The symptoms that one fence sees. Except for `absent`, they are listed only once they have lasted. */
+/** The symptoms that one fence sees. Except for `absent` and `unmerged`, they are listed only once they have lasted. */
 export interface Symptoms {
   readonly absent: readonly AffectedPeer[];
   /** The members that keep going missing, and return only briefly. */
   readonly recurringAbsences: readonly AffectedPeer[];
   /** The members that are alive again after a lasting absence, but may not stay. */
   readonly justReturned: readonly AffectedPeer[];
-  /** The members that gossip reports to the app as alive, but that the app's own table keeps lacking. */
-  readonly unmerged: readonly AffectedMember[];
+  /** The members that gossip reports to the app as alive, but that the app's own last table lacked. */
+  readonly unmerged: readonly (AffectedMember & { readonly isLasting: boolean })[];
   /** The members that the app keeps joining, although they are alive. */
   readonly repeatedJoins: readonly AffectedMember[];
   /** The members that keep being suspected, and keep refuting that. */
@@ -67,4 +69,6 @@ export interface Symptoms {
   /** The members that answer pings over TCP, but from which no UDP datagram arrives. */
   readonly withoutDatagrams: readonly AffectedMember[];
   readonly blocked: readonly BlockedPeer[];
+  /** The fence's last stall. */
+  readonly stall: Stall;
 }

@@ -2,6 +2,7 @@ import type { Bypass } from '../../core/gossip/advertised-port.ts';
 import { appLabelMismatch } from '../../core/gossip/app-label.ts';
 import { type MergeAlarm, WARM_UP_MS } from '../../core/gossip/merge/alarms.ts';
 import type { MergeWarning } from '../../core/gossip/merge/warnings.ts';
+import type { WrongAddress } from '../../core/gossip/wrong-addresses.ts';
 import type { Admission } from '../../core/policy/admission.ts';
 import { STAGES, type Stage } from '../../core/policy/stage.ts';
 import type { FenceConfig } from '../../inputs/config/resolve.ts';
@@ -13,12 +14,12 @@ import { hasOtherLabel, knowsMembers, whyUnreadable } from '../adoption/readines
 import { mergeAlarmsOf, mergeWarningsOf } from '../fence/merge-findings.ts';
 import { type MatchedTraffic, matchedTrafficOf } from '../fence/own-senders.ts';
 import { bypassOf, type FenceState, type KernelPathState, nextStage, readyToAdvance } from '../fence/state.ts';
-import { isPortUnconfirmed } from '../fence/unfenced-ports.ts';
+import { isPortUnconfirmed, type MissedPort, missedPortsOf } from '../fence/unfenced-ports.ts';
 import type { Symptoms } from '../health/symptoms.ts';
 import type { CutOff } from '../identity/cut-off.ts';
 import { REJECTION_ROWS_MAX, type RejectionRow } from '../telemetry/recent-rejections.ts';
 import { hasWrongAppKey } from './deviations.ts';
-import { type HealthProblems, healthProblemsOf } from './health-problems.ts';
+import { otherProtocolOf, wrongAddressesOf } from './health-problems.ts';
 
 export interface FenceReading {
   readonly config: FenceConfig;
@@ -91,7 +92,11 @@ export interface FenceReading {
   readonly lastCutOffMs: number;
   /** When a member last stopped sending the cluster label, or 0 if never. */
   readonly lastLabelLossMs: number;
-  readonly healthProblems: HealthProblems;
+  /** While the app receives no gossip, the addresses of the listed apps that receive none either. */
+  readonly unmet: readonly string[];
+  readonly missedPorts: readonly MissedPort[];
+  readonly wrongAddresses: readonly WrongAddress[];
+  readonly otherProtocol: string | undefined;
   readonly symptoms: Symptoms;
   /** The state of the DNS names and pod selections on the allowlist. */
   readonly sources: readonly SourceStatus[];
@@ -110,7 +115,6 @@ export function readFence(fence: FenceState, nowMs: number): FenceReading {
   const { machine, evidence } = fence.adoption;
   const situation = evidence.situation();
   const next = nextStage(fence);
-  const symptoms = fence.symptoms.read();
   const { sends, takes } = fence.labelModes;
   // Most rings adopt the cluster label that their apps use, but only some seconds after startup. Until then, the app's
   // label may differ from the fence's label. So report a mismatch only after WARM_UP_MS.
@@ -150,8 +154,11 @@ export function readFence(fence: FenceState, nowMs: number): FenceReading {
     cutOffs: fence.adoption.cutOffs(),
     lastCutOffMs: fence.adoption.lastCutOffMs(),
     lastLabelLossMs: evidence.lastLabelLossMs(),
-    healthProblems: healthProblemsOf(fence, symptoms, nowMs),
-    symptoms,
+    unmet: fence.adoption.loneApp.unmet(),
+    missedPorts: missedPortsOf(fence),
+    wrongAddresses: wrongAddressesOf(fence, nowMs),
+    otherProtocol: otherProtocolOf(fence),
+    symptoms: fence.symptoms.read(),
     sources: fence.adoption.admission.sources(),
     alarms: mergeAlarmsOf(fence, nowMs),
     warnings: mergeWarningsOf(fence, nowMs),

@@ -12,8 +12,6 @@ import { keysWithHeartbeats, unusedKeys } from '../../core/gossip/unused-keys.ts
 import { isHostLocal, type WrongAddress } from '../../core/gossip/wrong-addresses.ts';
 import { isWithinWindow, knowsMembers } from '../adoption/readiness/situation.ts';
 import type { FenceState } from '../fence/state.ts';
-import { type MissedPort, missedPortsOf } from '../fence/unfenced-ports.ts';
-import type { Symptoms } from '../health/symptoms.ts';
 import { REJECTION_ROWS_MAX } from '../telemetry/recent-rejections.ts';
 import { isStale, type ListedHashRing, type ListedInstance, withoutMember } from './orphans.ts';
 
@@ -67,58 +65,22 @@ export function orphansOf({ inspection: { gossip }, adoption, context, env }: Fe
   });
 }
 
-export interface HealthProblems {
-  /**
-   * An app is isolated if it receives no gossip from any member. While this fence's app is isolated, this field holds
-   * the addresses of the other isolated apps that DNS or the API server lists.
-   */
-  readonly unmet: readonly string[];
-  readonly missedPorts: readonly MissedPort[];
-  readonly wrongAddresses: readonly WrongAddress[];
-  readonly otherProtocol: string | undefined;
-}
-
-export function healthProblemsOf(fence: FenceState, { withoutDatagrams }: Symptoms, nowMs: number): HealthProblems {
-  const { gossip } = fence.inspection;
-  const lost = new Set(withoutDatagrams.map(({ address }) => address));
-  const alive =
-    lost.size === 0
-      ? []
-      : fence.adoption.evidence.evidence().filter(({ state, leaving }) => state === 'alive' && !leaving);
-  const wrong = gossip?.wrongAddresses.all(nowMs) ?? [];
-  const lacksAcks = alive.length > 0 && alive.every(({ address }) => lost.has(address));
-  return {
-    unmet: fence.adoption.loneApp.unmet(),
-    missedPorts: missedPortsOf(fence),
-    wrongAddresses: [...ownWrongAddress(fence, wrong, lacksAcks), ...wrong],
-    otherProtocol: otherProtocolOf(fence),
-  };
-}
-
-/**
- * Detects that the fence's own app advertises a wrong address. NAT may make the app reachable at an address that it
- * does not have, so such an address is not always wrong. There must also be a symptom: either the app receives no UDP
- * acks from any member, or the app is split from its ring.
- */
-function ownWrongAddress(
+/** Returns the members that may advertise a wrong address, including the fence's own app. */
+export function wrongAddressesOf(
   { inspection: { gossip }, adoption }: FenceState,
-  ofOthers: readonly WrongAddress[],
-  lacksAcks: boolean,
-): WrongAddress[] {
-  const name = gossip?.app();
+  nowMs: number,
+): readonly WrongAddress[] {
+  const ofOthers = gossip?.wrongAddresses.all(nowMs) ?? [];
+  const name = gossip?.wrongAddresses.appName();
   const advertised = gossip?.appAddress();
-  if (name === undefined || advertised === undefined) return [];
-  const others = adoption.evidence.evidence();
-  const hasRemoteMembers = others.some(({ address }) => !isHostLocal(address));
-  const isSplit = (): boolean => !others.some(isAliveOrSuspect) && adoption.missing().some(({ isApart }) => isApart);
-  const isUnreachable = (): boolean => !adoption.own.has(advertised) && (lacksAcks || isSplit());
-  const isWrong = isHostLocal(advertised) ? hasRemoteMembers : isUnreachable();
-  // Our app may advertise the same address as another member that is already reported for a wrong address. In that
-  // case, report our app as well, but only if the address is not on the allowlist.
+  if (name === undefined || advertised === undefined) return ofOthers;
+  // If several members advertise one address, it may be right for one of them, unless it is not on the allowlist.
   const isShared =
     ofOthers.some((other) => other.advertised === advertised) && gossip?.member(name)?.outside === 'address';
-  if (isShared) return [{ name: gossip?.wrongAddresses.appName() ?? name, advertised, sendsFrom: [] }];
-  return isWrong ? [{ name, advertised, sendsFrom: [] }] : [];
+  const hasRemoteMembers = () => adoption.evidence.evidence().some(({ address }) => !isHostLocal(address));
+  const isCertain = isShared || (isHostLocal(advertised) && hasRemoteMembers());
+  const isBehindNat = !isHostLocal(advertised) && !adoption.own.has(advertised);
+  return isCertain || isBehindNat ? [{ name, advertised, sendsFrom: [], isCertain }, ...ofOthers] : ofOthers;
 }
 
 /**

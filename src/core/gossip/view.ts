@@ -63,7 +63,6 @@ import { MissedRefutations } from './missed-refutations.ts';
 import { type Contact, contactOf, OpenJoins } from './open-joins.ts';
 import { type IsUnfenced, OtherPorts } from './other-ports.ts';
 import type { GossipedPartitionRing } from './partition-rings.ts';
-import { PeerErrors } from './peer-errors.ts';
 import { SecondAddresses } from './second-addresses.ts';
 import { ANY_PORT, SenderTable } from './senders.ts';
 import { WrongAddresses } from './wrong-addresses.ts';
@@ -189,7 +188,6 @@ export class GossipView {
   readonly #quarantineRules: (nowMs: number) => QuarantineRules;
   readonly #addressRules: (nowMs: number) => AddressRules;
   readonly #labelledPings: BoundedTable<number>;
-  readonly #pingsByName: BoundedTable<number>;
   #identity: IdentityRules;
   #quarantine: { readonly rules: QuarantineRules; readonly set: QuarantineSet };
   #prunedMs = 0;
@@ -215,7 +213,6 @@ export class GossipView {
   /** The joins that went through an address that belongs to no member. */
   readonly indirectJoins: IndirectJoins;
   readonly history = new PeerHistory();
-  readonly peerErrors = new PeerErrors();
   readonly wrongAddresses: WrongAddresses;
   readonly missedRefutations = new MissedRefutations();
   /**
@@ -250,8 +247,6 @@ export class GossipView {
    * counts, because its source address cannot be spoofed. The sender is a member or that member's fence.
    */
   readonly labelledPingMs = (address: string) => this.#labelledPings.get(address) ?? 0;
-  /** When the member last pinged the app from any address, or 0 if never. */
-  readonly pingedMs = (name: string) => this.#pingsByName.get(name) ?? 0;
   /** Returns the stored record of a member, not a copy. The caller must not keep it. */
   readonly member = (name: string): Member | undefined => this.#members.get(name);
   /** The instance IDs that several running processes use. */
@@ -281,7 +276,6 @@ export class GossipView {
     this.#identity = options.identity;
     this.#senders = senders;
     this.#labelledPings = new BoundedTable(limits.members);
-    this.#pingsByName = new BoundedTable(limits.members);
     this.#members = members;
     this.#foreign = foreign;
     this.#merge = merge;
@@ -338,7 +332,7 @@ export class GossipView {
       this.#noteOtherPod(source, { name: message.Node, ...source.peer });
     }
     if (message.type === 'ping' || message.type === 'indirectPing') this.#secondAddresses.ping(source, message);
-    if (message.type === 'err') this.peerErrors.record(source, message.Error);
+    if (message.type === 'err') this.#failures.error(source, message.Error);
     const isOwn = isOwnGossip(source);
     if (!isOwn && !isForeignGossip(source)) return;
     if (message.type === 'alive') this.foreignMembers.alive(source, tupleOf(message.Node, message), 'alive');
@@ -346,8 +340,6 @@ export class GossipView {
     const byApp = !isFromPeer(source);
     if (message.type === 'ping' && byApp) this.#members.app.show(message.SourceNode);
     if (message.type === 'ping') this.wrongAddresses.ping(source, message);
-    if (message.type === 'ping' && this.#members.get(message.SourceNode)?.address === addressText(message.SourceAddr))
-      this.#pingsByName.put(message.SourceNode, source.atMs, false);
     if (message.type === 'ping' && !byApp && !source.answer && source.kind === 'stream' && source.labelState === 'own')
       this.#labelledPings.put(source.peer.address, source.atMs, false);
     const set = this.quarantineSet(source.atMs);

@@ -3,7 +3,7 @@
  * it reads. So the fence must drain the rest of the request, while the error message waits in the client's receive
  * buffer. If the fence closed the socket earlier, the connection would be reset and the error message would be lost.
  */
-import { FENCE_ERROR_PREFIX } from '../../core/gossip/peer-errors.ts';
+import { FENCE_ERROR_PREFIX } from '../../core/gossip/history/gossip-failures.ts';
 import type { Direction } from '../../core/policy/decide.ts';
 import { type RejectReason, SHIELD_REASONS } from '../../core/policy/reason.ts';
 import { MESSAGE_TYPE } from '../../core/protocol/message-type.ts';

@@ -2,32 +2,43 @@
  * The findings about the addresses that members advertise in gossip, and the addresses that their hash ring instances
  * register.
  */
-import { groups } from '../../base/process/group-by.ts';
 import type { Split } from '../../control/ring/deviations.ts';
 import type { WrongAddress } from '../../core/gossip/wrong-addresses.ts';
 import { formatEndpoint } from '../../core/protocol/address.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import { type Finding, found } from './finding.ts';
 import { foreignMembersIn, type RingReading } from './reading.ts';
+import { nameList } from './words.ts';
 
-export function wrongAddressesIn({ fences }: RingReading): readonly WrongAddress[] {
-  return fences
-    .filter(({ isAppUp }) => isAppUp !== false)
-    .flatMap(({ healthProblems }) => healthProblems.wrongAddresses);
+function suspiciousAddressesIn({ fences }: RingReading): readonly WrongAddress[] {
+  return fences.flatMap(({ isAppUp, wrongAddresses }) => (isAppUp === false ? [] : wrongAddresses));
+}
+
+export function wrongAddressesIn(reading: RingReading): readonly WrongAddress[] {
+  return suspiciousAddressesIn(reading).filter(({ isCertain }) => isCertain);
+}
+
+function advertisers(addresses: readonly WrongAddress[]): string[] {
+  return [...new Set(addresses.map(({ name, advertised }) => `${escapeText(name)} (${advertised})`))].sort();
+}
+
+/** Returns a sentence about the members behind NAT, which may be the cause of failing gossip. */
+export function natDoubt(reading: RingReading): string | false {
+  const who = advertisers(suspiciousAddressesIn(reading).filter(({ isCertain }) => !isCertain));
+  if (who.length === 0 || foreignMembersIn(reading).length > 0) return false;
+  return `One possible cause is that ${nameList(who)} may advertise a wrong address, or that NAT does not forward both TCP and UDP from that address.`;
 }
 
 export function addressFindings(reading: RingReading): (Finding | false)[] {
   const ring = reading.cluster;
-  const members = groups(wrongAddressesIn(reading), ({ name }) => name).map(
-    ([{ name, advertised }]) => `${escapeText(name)} (${advertised})`,
-  );
+  const members = advertisers(wrongAddressesIn(reading));
   const instances = reading.suspectInstances.filter(({ kind }) => kind === 'wrong_address');
   // Do not report duplicate instance IDs if the ring may be merged. Merged clusters often have the same IDs, and
   // renaming the instances would not help.
   const mayBeMerged = reading.warnings.length + foreignMembersIn(reading).length > 0;
   const [duplicate, ...more] = mayBeMerged ? [] : reading.duplicateIds;
   return [
-    members.length > 0 && found('wrong_address', { ring, who: members.sort() }),
+    members.length > 0 && found('wrong_address', { ring, who: members }),
     instances.length > 0 &&
       found('wrong_instance_address', {
         ring,

@@ -7,7 +7,8 @@ import { escapeText } from '../../core/protocol/codec/text.ts';
 import { type Finding, found } from './finding.ts';
 import { addressFindings, wrongAddressesIn } from './of-addresses.ts';
 import { reachabilityFindings } from './of-reachability.ts';
-import { possiblyForeignNames, type RingReading, suspectedMemberNames, whoAt } from './reading.ts';
+import { type RingReading, suspectedMemberNames, whoAt } from './reading.ts';
+import { seenBy } from './signals/observations.ts';
 import { compareText } from './words.ts';
 
 /**
@@ -28,7 +29,7 @@ export function healthFindings(reading: RingReading): (Finding | false)[] {
   const suspects = suspectedMemberNames(reading);
   // A member whose fence rejects its peers' pings also looks as if it were flapping.
   const rejecting = missedPortsIn(reading).map(({ receiver }) => receiver);
-  const all = reading.fences.filter(({ isAppUp }) => isAppUp !== false).map(({ healthProblems }) => healthProblems);
+  const all = reading.fences.filter(({ isAppUp }) => isAppUp !== false);
   const [protocol] = all.flatMap(({ otherProtocol }) => otherProtocol ?? []);
   const unmet = all.flatMap(({ unmet }) => unmet.map((address) => ({ address })));
   const ring = reading.cluster;
@@ -37,24 +38,19 @@ export function healthFindings(reading: RingReading): (Finding | false)[] {
     ...reachabilityFindings(reading, new Set([...misaddressed, ...suspects, ...rejecting])),
     protocol !== undefined && found('not_gossip', { ring, protocol }),
     unmet.length > 0 && found('never_met', { ring, who: whoAt(reading, unmet) }),
-    blockedUdp(reading, possiblyForeignNames(reading)),
+    lostUdp(reading),
     deadInstances(reading),
   ];
 }
 
-/**
- * Reports blocked UDP gossip. The port may be blocked at either end, so the finding lists both ends. Another ring's
- * fences are meant to drop our packets, so the members in `foreign` are skipped.
- */
-function blockedUdp(reading: RingReading, foreign: ReadonlySet<string>): Finding | false {
-  const affected = ({ symptoms }: RingReading['lowest']) =>
-    symptoms.withoutDatagrams.filter(({ name }) => !foreign.has(name));
-  const fences = reading.fences.filter((fence) => fence.isAppUp !== false && affected(fence).length > 0);
-  if (fences.length === 0) return false;
-  const members = fences.flatMap(affected);
+/** The port may be blocked at either end, so the finding lists both ends. */
+function lostUdp(reading: RingReading): Finding | false {
+  const members = seenBy(reading, ({ withoutDatagrams }) => withoutDatagrams);
+  if (members.length === 0) return false;
+  const fences = reading.fences.filter(({ symptoms }) => symptoms.withoutDatagrams.length > 0);
   return found('udp_blocked', {
     ring: reading.cluster,
-    from: fences.map(({ app, config }) => escapeText(app ?? config.name)).sort(),
+    from: members.map(({ app }) => app).sort(),
     who: whoAt(reading, members),
     ports: portsOf([...fences, ...members]),
   });
@@ -73,7 +69,7 @@ export function missedPortsFinding(reading: RingReading): Finding | false {
 }
 
 function missedPortsIn({ fences }: RingReading): readonly MissedPort[] {
-  return fences.flatMap(({ healthProblems }) => healthProblems.missedPorts);
+  return fences.flatMap(({ missedPorts }) => missedPorts);
 }
 
 function portsOf(rows: readonly { readonly port: number }[]): readonly number[] {

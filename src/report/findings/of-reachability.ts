@@ -1,13 +1,14 @@
 /** The findings about members that are running, but are unreachable or repeatedly suspected by memberlist. */
 import { wallTime } from '../../base/process/clock.ts';
 import { groups } from '../../base/process/group-by.ts';
-import type { FlappingMember, Symptoms } from '../../control/health/symptoms.ts';
+import type { AffectedPeer, FlappingMember, Symptoms } from '../../control/health/symptoms.ts';
 import { SERIES_RULES } from '../../core/gossip/history/kinds.ts';
 import type { RejectReason } from '../../core/policy/reason.ts';
 import { formatEndpoint } from '../../core/protocol/address.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import { type Finding, found } from './finding.ts';
 import { foreignMemberNames, type RingReading, whoAt } from './reading.ts';
+import { earliestMs, seenBy } from './signals/observations.ts';
 import { compareText, nameList, utcText } from './words.ts';
 
 /**
@@ -20,11 +21,10 @@ const CUT_OFF_REASONS: readonly RejectReason[] = ['label_missing', 'label_foreig
 export function reachabilityFindings(reading: RingReading, explained: ReadonlySet<string>): (Finding | false)[] {
   // When someone separates two rings, the other ring's members are meant to fail. So skip foreign members.
   const skipped = new Set([...explained, ...foreignMemberNames(reading)]);
-  const fences = reading.fences.filter(({ isAppUp }) => isAppUp !== false);
-  const unreachable = unreachableMembers(reading).filter(({ name }) => !skipped.has(name));
+  const unreachable = seenBy(reading, ({ unreachable }) => unreachable, skipped);
   // A member that receives nothing misses the acks to its own pings, so it also suspects healthy members.
   const causes = new Set([...explained, ...unreachable.map(({ name }) => name)]);
-  const reported = fences.flatMap(({ symptoms }) => symptoms.flapping);
+  const reported = seenBy(reading, ({ flapping }) => flapping, new Set());
   const flapping = withoutFenceCause(reading, withoutMergeCause(reading, reported))
     .filter(({ name }) => !skipped.has(name) && !causes.has(name))
     .filter(({ accusers }) => causes.size === 0 || (accusers.length > 0 && !accusers.some((one) => causes.has(one))));
@@ -68,20 +68,11 @@ function withoutFenceCause({ fences, members }: RingReading, reports: readonly F
   return reports.filter(({ lastMs }) => lastMs - causedMs >= SERIES_RULES.suspicion.spanMs);
 }
 
-type Unreachable = Symptoms['unreachable'][number] & { readonly from: string };
-
-/** Returns one entry for each pair of a running app and a member that the app cannot connect to. */
-export function unreachableMembers({ fences }: RingReading): Unreachable[] {
-  return fences
-    .filter(({ isAppUp }) => isAppUp !== false)
-    .flatMap(({ symptoms, app, config }) =>
-      symptoms.unreachable.map((member) => ({ ...member, from: app ?? config.name })),
-    );
-}
+type Unreachable = Symptoms['unreachable'][number] & { readonly app: string };
 
 function unreachableFinding(reading: RingReading, members: readonly Unreachable[]): Finding {
   const who = [...new Set(members.map((one) => `${escapeText(one.name)} (${formatEndpoint(one)})`))].sort();
-  const from = members.map((one) => escapeText(one.from)).sort();
+  const from = members.map(({ app }) => app).sort();
   return found(
     'member_unreachable',
     { ring: reading.cluster, who, from, since: since(reading, members) },
@@ -107,7 +98,6 @@ function flappingFinding(reading: RingReading, reports: readonly FlappingMember[
 }
 
 /** The earliest time, as in "2026-01-31 09:30:00 UTC". */
-function since({ clock }: RingReading, rows: readonly { readonly sinceMs: number }[]): string {
-  const firstMs = rows.reduce((earliest, { sinceMs }) => Math.min(earliest, sinceMs), Number.POSITIVE_INFINITY);
-  return utcText(wallTime(clock, firstMs));
+function since(reading: RingReading, symptoms: readonly AffectedPeer[]): string {
+  return utcText(wallTime(reading.clock, earliestMs(reading, symptoms)));
 }

@@ -211,7 +211,6 @@ const ROWS = {
   },
   never_met: {
     makesBad: 'members',
-    explains: ['exchanges'],
     hiddenBy: BROKEN_GOSSIP,
     level: 'problem',
     verdict: 'split',
@@ -425,13 +424,13 @@ const ROWS = {
     level: 'problem',
     verdict: 'unsure',
     alert: alert('UdpBlocked', 'warning'),
-    summary: 'UDP between members is blocked while TCP works, so updates spread only with the next push/pull.',
+    summary: 'UDP between members is lost while TCP works, so updates spread only with the next push/pull.',
     remedy: 'Open the gossip port for UDP in both directions, in firewalls, security groups and NetworkPolicies.',
     object: { reason: 'UdpBlocked', effect: 'unready', hasEvent: true },
     say: ({ ring, from, who, ports }: InRing<{ from: Names; who: Names; ports: readonly number[] }>) => ({
-      head: `UDP is blocked in ${ring}`,
-      text: `Pings from ${nameList(from)} to ${nameList(who)} are answered only over TCP. Updates then spread only with the next push/pull, so Alertmanager, for example, sends duplicate notifications. Open ${portList(ports)} for UDP in both directions, in firewalls, security groups and NetworkPolicies.`,
-      short: 'UDP blocked',
+      head: `UDP gossip is lost in ${ring}`,
+      text: `Pings from ${nameList(from)} to ${nameList(who)} are answered only over TCP. Updates then spread only with the next push/pull, so Alertmanager, for example, sends duplicate notifications. A firewall, security group or NetworkPolicy may be the cause. Open ${portList(ports)} for UDP in both directions.`,
+      short: 'UDP lost',
     }),
   },
   member_flapping: {
@@ -461,47 +460,6 @@ const ROWS = {
       };
     },
   },
-  merge_suspected: {
-    makesUnknown: 'members',
-    explains: ['members'],
-    hiddenBy: ['merged', 'foreign_instances'],
-    level: 'warning',
-    verdict: 'unsure',
-    alert: alert('MergeSuspected', 'warning'),
-    summary: 'Some members or hash ring instances may belong to another cluster.',
-    remedy: 'If they are yours, add them to `admit`. Otherwise separate the rings.',
-    say: ({
-      ring,
-      warned,
-      guarded,
-      disputed,
-      others,
-    }: InRing<Record<'warned' | 'guarded' | 'disputed' | 'others', Names>>) => ({
-      head: `Foreign members may be in ${ring}`,
-      text: sentences(
-        warned.length > 0 && `${nameList(warned)} may belong to another cluster.`,
-        guarded.length > 0 && `Another cluster's fence responds at the address of ${nameList(guarded)}.`,
-        disputed.length > 0 &&
-          `${nameList(others)} also lists ${nameList(disputed)} in its gossip, so it is unknown which of the two rings ${disputed.length === 1 ? 'that member belongs' : 'those members belong'} to.`,
-      ),
-      short: 'Suspected merge',
-    }),
-  },
-  several_rings: {
-    makesUnknown: 'members',
-    explains: ['members'],
-    level: 'warning',
-    verdict: 'unsure',
-    alert: alert('SeveralRings', 'warning', '15m'),
-    summary:
-      'The pods with this ring name may form several rings. The fences do not isolate those rings from each other.',
-    remedy: 'Give each ring a unique name with the annotation `ringfence.dev/cluster`.',
-    say: ({ ring, why }: InRing<{ why: string }>) => ({
-      head: `${ring} may be several rings`,
-      text: asSentence(why),
-      short: 'May be several rings',
-    }),
-  },
   app_key_wrong: {
     makesBad: 'exchanges',
     explains: ['members', 'stability'],
@@ -523,12 +481,12 @@ const ROWS = {
     level: 'problem',
     verdict: 'unsure',
     alert: alert('MemberKeyDiffers', 'warning'),
-    summary: 'A member cannot join, because its gossip key differs.',
+    summary: 'A member cannot join, because decryption fails.',
     remedy: "Give its app the ring's current key.",
     say: ({ ring, who, why }: InRing<{ who: Names; why: string }>) => ({
-      head: `The gossip key of ${nameList(who)} does not match ${ring}`,
+      head: `Decryption with the gossip key fails between ${nameList(who)} and ${ring}`,
       text: `Joins fail because ${why}.`,
-      short: `${some(who.length, 'member')} with a different key`,
+      short: 'Decryption fails',
     }),
   },
   not_gossip: {
@@ -545,7 +503,7 @@ const ROWS = {
       short: 'Not memberlist traffic',
     }),
   },
-  // The findings for signals that no other finding explains (signals/explain.ts).
+  // The findings for bad signals that no other finding explains (signals/explain.ts).
   member_blocked: {
     makesBad: 'harm',
     level: 'problem',
@@ -596,6 +554,48 @@ const ROWS = {
     summary: 'DNS, the API server or the leader has stopped responding.',
     remedy: 'Check that it runs, and that no firewall or NetworkPolicy blocks it.',
     say: unexplained((ring) => `The information about ${ring} is out of date`, 'Out of date'),
+  },
+  // Possibilities and doubts. They rank below every problem that was observed.
+  merge_suspected: {
+    makesUnknown: 'members',
+    explains: ['members'],
+    hiddenBy: ['merged', 'foreign_instances'],
+    level: 'warning',
+    verdict: 'unsure',
+    alert: alert('MergeSuspected', 'warning'),
+    summary: 'Some members or hash ring instances may belong to another cluster.',
+    remedy: 'If they are yours, add them to `admit`. Otherwise separate the rings.',
+    say: ({
+      ring,
+      warned,
+      guarded,
+      disputed,
+      others,
+    }: InRing<Record<'warned' | 'guarded' | 'disputed' | 'others', Names>>) => ({
+      head: `Foreign members may be in ${ring}`,
+      text: sentences(
+        warned.length > 0 && `${nameList(warned)} may belong to another cluster.`,
+        guarded.length > 0 && `Another cluster's fence responds at the address of ${nameList(guarded)}.`,
+        disputed.length > 0 &&
+          `${nameList(others)} also lists ${nameList(disputed)} in its gossip, so it is unknown which of the two rings ${disputed.length === 1 ? 'that member belongs' : 'those members belong'} to.`,
+      ),
+      short: 'Suspected merge',
+    }),
+  },
+  several_rings: {
+    makesUnknown: 'members',
+    explains: ['members'],
+    level: 'warning',
+    verdict: 'unsure',
+    alert: alert('SeveralRings', 'warning', '15m'),
+    summary:
+      'The pods with this ring name may form several rings. The fences do not isolate those rings from each other.',
+    remedy: 'Give each ring a unique name with the annotation `ringfence.dev/cluster`.',
+    say: ({ ring, why }: InRing<{ why: string }>) => ({
+      head: `${ring} may be several rings`,
+      text: asSentence(why),
+      short: 'May be several rings',
+    }),
   },
   joiner_blocked: {
     makesUnknown: 'harm',

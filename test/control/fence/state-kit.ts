@@ -186,6 +186,7 @@ export function fenceState(change: StateChange = {}): { readonly fence: FenceSta
         justReturned: [],
         wronglySuspected: [],
         blocked: [],
+        stall: { fromMs: 0, toMs: 0 },
       }),
     },
     counterBuffers: () => [buffer],

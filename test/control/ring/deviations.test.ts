@@ -5,7 +5,7 @@ import { MemberAddresses } from '../../../src/control/fence/member-addresses.ts'
 import type { FenceState } from '../../../src/control/fence/state.ts';
 import { missedPortsOf } from '../../../src/control/fence/unfenced-ports.ts';
 import { splitOf, suspectInstancesOf } from '../../../src/control/ring/deviations.ts';
-import { healthProblemsOf, otherProtocolOf } from '../../../src/control/ring/health-problems.ts';
+import { otherProtocolOf, wrongAddressesOf } from '../../../src/control/ring/health-problems.ts';
 import { partitionFactsOf } from '../../../src/control/ring/partition-facts.ts';
 import type { GossipView } from '../../../src/core/gossip/view.ts';
 import { RING_CODEC } from '../../../src/core/protocol/dskit-ring.ts';
@@ -82,22 +82,21 @@ t.test('a member behind NAT is not missing, if its fence or its own gossip shows
   t.strictSame(seen({}, fed), MISSING, 'it has not gossiped from there for a long time');
 });
 
-t.test("the app's advertised address is wrong only if there is a symptom", async (t) => {
+t.test("the app's advertised address is certainly wrong only if no other host can dial it", async (t) => {
   const wrongOf = (fence: FenceState) =>
-    healthProblemsOf(fence, fence.symptoms.read(), fence.context.now()).wrongAddresses.map(
-      ({ name, advertised }) => `${name} ${advertised}`,
+    wrongAddressesOf(fence, fence.context.now()).map(
+      ({ name, advertised, isCertain }) => `${name} ${advertised}${isCertain ? '' : '?'}`,
     );
   const own = { has: () => false, port: 7946 };
-  const missing = () => [{ name: undefined, address: '10.0.0.1', isApart: true }];
   t.strictSame(wrongOf(fenceOf()), []);
-  t.strictSame(wrongOf(fenceOf({ own })), [], 'NAT may make the app reachable there');
-  t.strictSame(wrongOf(fenceOf({ own, missing })), [], 'other members are alive');
-  t.strictSame(wrongOf(fenceOf({ own, ...withEvidence() })), [], 'the app is the only member');
-  t.strictSame(wrongOf(fenceOf({ missing, ...withEvidence() })), [], 'the pod has that address');
-  t.strictSame(wrongOf(fenceOf({ own, missing, ...withEvidence() })), [`prod-0 ${APP_ADDRESS}`]);
+  t.strictSame(wrongOf(fenceOf({ own })), [`prod-0 ${APP_ADDRESS}?`], 'NAT may make the app reachable there');
   const advertising = (address: string) => fedFence({ addressOf: (i) => (i === 0 ? address : `10.0.0.${i}`) });
   t.strictSame(wrongOf(fenceOf({}, advertising('127.0.0.1'))), ['prod-0 127.0.0.1']);
-  t.strictSame(wrongOf(fenceOf({}, advertising(OUTSIDE))), [], 'an address outside the allowlist may be reachable');
+  t.strictSame(
+    wrongOf(fenceOf({}, advertising(OUTSIDE))),
+    [`prod-0 ${OUTSIDE}?`],
+    'an address outside the allowlist may be reachable',
+  );
 });
 
 t.test("a pair of members is reported if one's fence does not intercept the other's port", async (t) => {

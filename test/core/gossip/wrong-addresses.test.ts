@@ -1,7 +1,7 @@
 /** What the gossip view concludes from pings that come from another address than the advertised one. */
 import t from 'tap';
 import { createGossipView } from '../../../src/core/gossip/view.ts';
-import { WRONG_ADDRESS_MS } from '../../../src/core/gossip/wrong-addresses.ts';
+import { PINGING_MS } from '../../../src/core/gossip/wrong-addresses.ts';
 import { addressBytes, alive, appFrame, dead, frame, ping, row, START_MS, suspect } from './frames.ts';
 
 function ring() {
@@ -20,7 +20,10 @@ function ring() {
       for (let i = 0; i < 3; i++, atMs += 10_000)
         gossip.message(frame(from(sender)), { ...ping('app', 'odd'), SourceAddr: addressBytes(advertised) });
     },
-    wrong: (afterMs = 0) => gossip.wrongAddresses.all(atMs + afterMs).map((one) => `${one.name} ${one.advertised}`),
+    wrong: (afterMs = 0) =>
+      gossip.wrongAddresses
+        .all(atMs + afterMs)
+        .map((one) => `${one.name} ${one.advertised}${one.isCertain ? '' : '?'}`),
   };
 }
 
@@ -31,21 +34,21 @@ t.test('a member that advertises loopback is named, until it advertises its own 
   t.strictSame(wrong(), [], 'a ring on one host');
   pings('10.0.0.5', '127.0.0.1');
   t.strictSame(wrong(), ['odd 127.0.0.1']);
-  pings('10.0.0.5', '10.0.0.5');
+  gossip.message(appFrame(), alive('odd', '10.0.0.5', { Incarnation: 2 }));
   t.strictSame(wrong(), []);
 });
 
-t.test('an address behind NAT is wrong only while the app takes its member for failed', async (t) => {
+t.test('an address behind NAT may be wrong while the app takes its member for failed', async (t) => {
   const { gossip, pings, wrong } = ring();
   gossip.message(frame(), alive('odd', '192.0.2.1'));
   pings('10.0.0.5', '192.0.2.1');
   t.strictSame(wrong(), []);
   gossip.message(appFrame(), suspect('odd'));
-  pings('10.0.0.5', '192.0.2.2');
+  for (let i = 0; i < 2; i++) pings('10.0.0.5', '192.0.2.2');
   t.strictSame(wrong(), [], 'another ring may have a member of that name');
   pings('10.0.0.5', '192.0.2.1');
-  t.strictSame(wrong(), ['odd 192.0.2.1']);
-  t.strictSame(wrong(WRONG_ADDRESS_MS.kept), []);
+  t.strictSame(wrong(), ['odd 192.0.2.1?']);
+  t.strictSame(wrong(PINGING_MS), []);
   pings('10.0.0.5', '192.0.2.1');
   gossip.message(frame(), alive('odd', '192.0.2.1', { Incarnation: 2 }));
   pings('10.0.0.5', '192.0.2.1');
@@ -98,9 +101,9 @@ t.test('a ping shows that its member is running, whichever address it comes from
   const { gossip, pings } = ring();
   gossip.message(frame(), alive('odd', '192.0.2.1'));
   pings('10.0.0.5', '192.0.2.2');
-  t.equal(gossip.pingedMs('odd'), 0, 'another ring may have a member of that name');
+  t.equal(gossip.wrongAddresses.pingedMs('odd'), 0, 'another ring may have a member of that name');
   pings('10.0.0.5', '192.0.2.1');
-  t.equal(gossip.pingedMs('odd'), START_MS + 50_000);
+  t.equal(gossip.wrongAddresses.pingedMs('odd'), START_MS + 50_000);
 });
 
 t.test('skipped merge warnings do not count towards the limit', async (t) => {

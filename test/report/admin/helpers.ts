@@ -85,7 +85,7 @@ export function adminFence(change: StateChange = {}, more: MachineChange = {}): 
               member: () => undefined,
               members: () => [],
               secondAddress: () => undefined,
-              wrongAddresses: { all: () => [] },
+              wrongAddresses: { all: () => [], appName: () => undefined },
             } as unknown as GossipView,
           },
         }),

@@ -145,13 +145,15 @@ t.test(
   },
 );
 
-t.test('an app behind NAT blames its own address only if no ack reaches it', async (t) => {
-  const withoutAcksOf = (...addresses: string[]) => loseAcks(fedFence(), addresses);
+t.test('NAT is offered as a possible cause, and does not set the verdict', async (t) => {
   const behindNat = { adoption: { own: { has: () => false, port: 7946 } } };
-  t.equal((await codesOf(withoutAcksOf(), behindNat))[0], 'isolated');
-  t.equal((await codesOf(withoutAcksOf('10.0.0.1'), behindNat))[0], 'udp_blocked');
-  t.equal((await codesOf(withoutAcksOf('10.0.0.1', '10.0.0.2'), behindNat))[0], 'wrong_address');
-  t.equal((await codesOf(withoutAcksOf('10.0.0.1', '10.0.0.2')))[0], 'udp_blocked');
+  const reportOf = async (addresses: string[], change: StateChange) => {
+    const [ring] = (await overviewAt(processOf(changed(loseAcks(fedFence(), addresses), change)))).rings;
+    return [ring?.verdict.code, /prod-0 .* may advertise a wrong address/.test(JSON.stringify(ring?.signals))];
+  };
+  t.strictSame(await reportOf([], behindNat), ['isolated', false]);
+  t.strictSame(await reportOf(['10.0.0.1', '10.0.0.2'], behindNat), ['udp_blocked', true]);
+  t.strictSame(await reportOf(['10.0.0.1', '10.0.0.2'], {}), ['udp_blocked', false]);
 });
 
 t.test('a healthy ring is no better protected than at its lowest fence', async (t) => {

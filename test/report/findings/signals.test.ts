@@ -22,6 +22,11 @@ import { absentFor, blocked, dnsFailingFor, NOW_MS, PEER, STALLS } from './sympt
 const fenceWith = (change: StateChange, troubles: readonly Trouble[] = [], app = 0) =>
   changed(troubledFence('enforce', troubles, app), change);
 const ringAt = async (fence: FenceState) => (await overviewAt(processOf(fence))).rings[0] as RingOverview;
+const unmerged = (isLasting: boolean) => ({ symptoms: { unmerged: [{ ...PEER, isLasting }] } });
+/** The last suspicion was long ago. The member was last heard `runningMs` after it. */
+const flapping = (runningMs: number) => ({
+  symptoms: { flapping: [{ ...PEER, count: 3, lastMs: 0, runningMs, accusers: [], hasUnknownAccuser: false }] },
+});
 /** The signals that are not good, as "name state". */
 const notGood = ({ signals = [] }: Pick<RingOverview, 'signals'>) =>
   signals.flatMap(({ name, state }) => (state === 'good' ? [] : `${name} ${state}`));
@@ -55,13 +60,25 @@ t.test('a ring is healthy only if every signal is good', async (t) => {
     [{ symptoms: { retriedPings: [{ ...PEER, sinceMs: NOW_MS - 62_000 }] } }, 'health_unknown', 'exchanges unknown'],
     [{ symptoms: { recurringAbsences: [PEER] } }, 'members_suspected', 'stability bad'],
     [{ symptoms: { wronglySuspected: [PEER] } }, 'signal_unknown', 'stability unknown'],
-    [{ symptoms: { unmerged: [PEER] } }, 'members_absent', 'members bad'],
+    [unmerged(true), 'members_absent', 'members bad'],
+    [unmerged(false), 'signal_unknown', 'members unknown'],
+    [flapping(30_000), 'members_suspected', 'stability bad'],
+    [flapping(30_001), 'isolated'],
     [{ symptoms: { repeatedJoins: [{ ...PEER, sinceMs: NOW_MS - 62_000 }] } }, 'health_unknown', 'members unknown'],
     [blocked(true), 'member_blocked', 'harm bad'],
     [blocked(false), 'joiner_blocked', 'harm unknown'],
     [{ path: { whyTaken: () => 'a mesh intercepts the port' } }, 'gossip_unfenced', 'coverage bad'],
     [dnsFailingFor(STALE_AFTER_MS - 1), 'isolated'],
     [dnsFailingFor(STALE_AFTER_MS), 'sources_stale', 'freshness bad'],
+    [
+      { ...dnsFailingFor(STALE_AFTER_MS + 10_000), symptoms: { stall: { fromMs: NOW_MS - 10_001, toMs: NOW_MS } } },
+      'isolated',
+    ],
+    [
+      { ...dnsFailingFor(STALE_AFTER_MS + 10_000), symptoms: { stall: { fromMs: NOW_MS - 10_000, toMs: NOW_MS } } },
+      'sources_stale',
+      'freshness bad',
+    ],
   ];
   for (const [change, ...expected] of cases) {
     const ring = await ringAt(fenceWith(change));
@@ -159,7 +176,7 @@ t.test('if the cause of a failure is known, its fix replaces the general advice'
     await textFor({ failedJoins: [{ ...PEER, result: 'unreachable', cause: 'EHOSTUNREACH\n' }] }),
     /could not connect \(EHOSTUNREACH\\[^)]+\).*firewalls/,
   );
-  matches(t, await textFor({ unmerged: [PEER] }), /prod-2.*table of prod-0.* Check the log of prod-0 for gossip/);
+  matches(t, await textFor(unmerged(true).symptoms), /prod-2.*table of prod-0.* Check the app's log for gossip/);
 });
 
 t.test('a signal that a finding explains stays bad, and gets no finding of its own', async (t) => {
@@ -243,4 +260,11 @@ t.test('only known findings hide others, and none hides itself', async (t) => {
     FINDING_CODES.flatMap((code) => problemsUnder(code, [])),
     [],
   );
+});
+
+t.test('no possibility or doubt outranks a problem that was observed', async (t) => {
+  const verdicts = FINDING_CODES.filter((code) => FINDINGS[code].verdict !== undefined);
+  const lastProblem = verdicts.findLastIndex((code) => FINDINGS[code].level === 'problem');
+  const others = verdicts.slice(0, lastProblem).filter((code) => FINDINGS[code].level !== 'problem');
+  t.strictSame(others, ['not_gossip'], 'the fence has read that traffic');
 });

@@ -1,9 +1,13 @@
 /** Records the failures and successes that the ring's own gossip shows. */
+import { escapeText } from '../../protocol/codec/text.ts';
 import type { Message, MessageOf } from '../../protocol/messages.ts';
 import { type FrameSource, isFromPeer, NAME_MAX_CHARS } from '../gossip.ts';
 import type { Members } from '../members.ts';
-import { SERIES_RULES } from './kinds.ts';
+import { CAUSE_MAX_BYTES, SERIES_RULES } from './kinds.ts';
 import type { PeerHistory } from './peer-history.ts';
+
+/** Every error that a fence sends to a rejected client starts with this, in all releases. */
+export const FENCE_ERROR_PREFIX = 'ringfence: ';
 
 /** How many accusers are kept for one member. */
 const ACCUSERS_MAX = 8;
@@ -38,6 +42,14 @@ export class GossipFailures {
     const history = this.#history;
     if (history.get('repeatedJoin', peer) !== undefined || history.lasting('unmerged').length > 0)
       history.fail('repeatedJoin', peer, atMs, undefined);
+  }
+
+  /** Records a memberlist error message, if it is the response to one of the app's connections. */
+  error({ direction, answer, peer: { address }, atMs }: FrameSource, message: string): void {
+    if (direction !== 'outbound' || !answer) return;
+    const from = message.startsWith(FENCE_ERROR_PREFIX) ? 'fence' : 'app';
+    const text = escapeText(from === 'fence' ? message.slice(FENCE_ERROR_PREFIX.length) : message, CAUSE_MAX_BYTES);
+    this.#history.fail('errorResponse', { address }, atMs, { from, text });
   }
 
   /** Call it before `Members` applies the message. */

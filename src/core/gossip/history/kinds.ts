@@ -5,6 +5,9 @@ import type { RejectReason } from '../../policy/reason.ts';
 export type ExchangeFailure = 'stalled' | 'reset' | 'closed' | 'rejected';
 export type ExchangeResult = 'completed' | ExchangeFailure;
 
+/** The limit for the text of an error, from a peer or from the kernel. */
+export const CAUSE_MAX_BYTES = 200;
+
 /** What is kept of the last failure of each kind. Names and causes are not escaped. */
 export interface FailureDetails {
   /** A connection from the app could not be established. */
@@ -13,6 +16,8 @@ export interface FailureDetails {
   readonly exchange: { readonly result: ExchangeFailure; readonly bytes: number };
   /** The app opened a connection while it knew no other member. */
   readonly join: { readonly result: ExchangeResult | 'unreachable'; readonly cause?: string };
+  /** The peer responded to the app with an error. `text` is escaped. */
+  readonly errorResponse: { readonly from: 'fence' | 'app'; readonly text: string };
   /** The app joined an alive member again. The series began while the app's table lacked members (`unmerged`). */
   readonly repeatedJoin: undefined;
   /** The app retried a ping over TCP, because no ack arrived in time over UDP. */
@@ -102,6 +107,7 @@ export const SERIES_RULES: Readonly<Record<FailureKind, SeriesRule>> = {
   },
   // Many apps try to join only once.
   join: { count: 1, spanMs: 0, about: 'address', pauseMs: Number.POSITIVE_INFINITY, endsWith: 'success only' },
+  errorResponse: { count: 1, spanMs: 0, about: 'address', pauseMs: Number.POSITIVE_INFINITY, endsWith: 'success only' },
   // Serf and Consul retry a failed join every 30 s by default.
   repeatedJoin: { count: 3, spanMs: SLOW_MOMENT_MS, about: 'alive member', pauseMs: 45_000, endsWith: 'contact' },
   retriedPing: { count: 8, spanMs: SLOW_MOMENT_MS, about: 'alive member', pauseMs: 20_000, endsWith: 'contact' },

@@ -45,6 +45,12 @@ export type PeerMember = Pick<
   'name' | 'address' | 'port' | 'state' | 'stateSinceMs' | 'incarnation' | 'lastHeardMs'
 >;
 
+/** A time in which the fence's process did not run. */
+export interface Stall {
+  readonly fromMs: number;
+  readonly toMs: number;
+}
+
 export interface KnownPeers {
   /** Returns undefined if the member is foreign, or if its pod is terminating. */
   memberAt(peer: PeerKey): PeerMember | undefined;
@@ -64,6 +70,7 @@ export class PeerHistory {
   /** When each kind of attempt last succeeded with any peer. */
   readonly #succeededMs = new Map<FailureKind, number>();
   #reviewedMs: number | undefined;
+  #lastStall: Stall = { fromMs: 0, toMs: 0 };
 
   /** Failures that are not `isProtected` cannot displace those that are. */
   fail<Kind extends FailureKind>(
@@ -138,6 +145,7 @@ export class PeerHistory {
   /** Ends the series that are over. Call it every few seconds. It calls `peers` only if anything has failed. */
   review(nowMs: number, peers: KnownPeers): void {
     const wasBlind = this.#wasBlindUntil(nowMs);
+    this.#lastStall = this.lastStall(nowMs);
     this.#reviewedMs = nowMs;
     for (const [kind, table] of this.#tables) {
       const rule = SERIES_RULES[kind];
@@ -154,6 +162,10 @@ export class PeerHistory {
     }
   }
 
+  lastStall(nowMs: number): Stall {
+    return this.#wasBlindUntil(nowMs) ? { fromMs: this.#reviewedMs as number, toMs: nowMs } : this.#lastStall;
+  }
+
   #wasBlindUntil(atMs: number): boolean {
     return atMs - (this.#reviewedMs ?? atMs) > BLIND_AFTER_MS;
   }
@@ -166,6 +178,11 @@ export class PeerHistory {
     }
     return table;
   }
+}
+
+/** Returns how much of the time from `sinceMs` to `nowMs` is evidence. */
+export function observedMs(sinceMs: number, nowMs: number, { fromMs, toMs }: Stall): number {
+  return nowMs - sinceMs - Math.max(0, toMs - Math.max(fromMs, sinceMs));
 }
 
 export function historyKey({ name, address, port }: PeerKey): string {

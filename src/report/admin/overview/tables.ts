@@ -14,8 +14,8 @@ import type { PeerRecord } from '../../../core/gossip/peers.ts';
 import { REASON_SENTENCES } from '../../../core/policy/reason.ts';
 import { escapeBytes, escapeText } from '../../../core/protocol/codec/text.ts';
 import { decodeNodeMeta } from '../../../core/protocol/dskit.ts';
-import { unreachableMembers } from '../../findings/of-reachability.ts';
 import type { RingReading } from '../../findings/reading.ts';
+import { seenBy } from '../../findings/signals/observations.ts';
 import { bounded, compareText, naturalKey, sum } from '../../findings/words.ts';
 import { time } from '../http.ts';
 import type { Bounded, LastTime, MemberRow, PeerRow, RingOverview, ShownRejection } from './model.ts';
@@ -60,7 +60,7 @@ function membersOf(ring: RingReading, against: readonly Objection[], rowsMax: nu
   const warned = new Set(ring.warnings.filter(({ kind }) => kind === 'member').map(keyOf));
   const cut = new Set(against.filter(({ cuts }) => cuts).map(keyOf));
   const objected = new Set(against.map(keyOf));
-  const unreachable = new Set(unreachableMembers(ring).map(keyOf));
+  const unreachable = new Set(seenBy(ring, ({ unreachable }) => unreachable).map(keyOf));
   const marked = ring.members.map((judged): MarkedMember => {
     const key = keyOf(judged.member);
     const doubtful = warned.has(key) || ring.disputed.has(judged) || isBehindOtherFence(judged);

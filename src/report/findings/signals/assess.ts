@@ -3,8 +3,9 @@ import { wallTime } from '../../../base/process/clock.ts';
 import type { ReportedSignal } from '../../../control/api/summaries.ts';
 import { isPresent } from '../../../control/ring/members.ts';
 import { type Finding, found, ranked } from '../finding.ts';
+import { natDoubt } from '../of-addresses.ts';
 import type { RingReading } from '../reading.ts';
-import { isoSeconds } from '../words.ts';
+import { isoSeconds, sentences } from '../words.ts';
 import { unexplainedFinding, withFindings } from './explain.ts';
 import { measureMembers, measureStability } from './of-members.ts';
 import { measureCoverage, measureFreshness } from './of-setup.ts';
@@ -17,23 +18,16 @@ export interface RingHealth {
   readonly findings: readonly Finding[];
 }
 
-const MEASURES: Readonly<Record<SignalName, (reading: RingReading) => Measurement>> = {
-  members: measureMembers,
-  exchanges: measureExchanges,
-  stability: measureStability,
-  harm: measureHarm,
-  coverage: measureCoverage,
-  freshness: measureFreshness,
-};
+const GOSSIP_SIGNALS: readonly SignalName[] = ['members', 'exchanges', 'stability'];
 
 /** `detected` holds what the detectors of particular causes have found, ranked. */
 export function assessHealth(reading: RingReading, detected: readonly Finding[]): RingHealth {
   const ring = reading.cluster;
-  const measurements = new Map(SIGNAL_NAMES.map((name) => [name, MEASURES[name](reading)]));
-  const measured = Array.from(measurements, ([name, measurement]) => signalOf(name, measurement, reading, detected));
+  const measurements = measureSignals(reading);
+  const measured = SIGNAL_NAMES.map((name) => signalOf(name, measurements[name], reading, detected));
   const wallMs = wallTime(reading.clock, reading.nowMs);
   const unexplained = measured.flatMap(
-    (signal) => unexplainedFinding(ring, signal, detected, wallMs, measurements.get(signal.name)?.advice) ?? [],
+    (signal) => unexplainedFinding(ring, signal, detected, wallMs, measurements[signal.name].advice) ?? [],
   );
   const isHealthy = !measured.some(isInDoubt);
   const alive = reading.members.filter(isPresent).length;
@@ -44,6 +38,21 @@ export function assessHealth(reading: RingReading, detected: readonly Finding[])
       ...unexplained,
       isHealthy && found('isolated', { ring, alive, stage: reading.lowest.stage }),
     ]),
+  };
+}
+
+function measureSignals(reading: RingReading): Readonly<Record<SignalName, Measurement>> {
+  const members = measureMembers(reading);
+  const exchanges = measureExchanges(reading);
+  const stability = measureStability(reading);
+  const harm = measureHarm(reading, [members, exchanges, stability]);
+  return {
+    members,
+    exchanges,
+    stability,
+    harm,
+    coverage: measureCoverage(reading),
+    freshness: measureFreshness(reading),
   };
 }
 
@@ -62,5 +71,7 @@ function signalOf(
   const signal = { ...withFindings(shown, detected), name };
   const seenSinceMs = reading.onsets.note(name, signal.state, reading.nowMs);
   if (!isInDoubt(signal)) return signal;
-  return { ...signal, since: isoSeconds(wallTime(reading.clock, Math.min(sinceMs ?? seenSinceMs, seenSinceMs))) };
+  const since = isoSeconds(wallTime(reading.clock, Math.min(sinceMs ?? seenSinceMs, seenSinceMs)));
+  const possibleCause = signal.state === 'bad' && GOSSIP_SIGNALS.includes(name) && natDoubt(reading);
+  return { ...signal, text: sentences(signal.text ?? '', possibleCause), since };
 }

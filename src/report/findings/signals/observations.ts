@@ -3,8 +3,9 @@
 import type { AffectedPeer, Symptoms } from '../../../control/health/symptoms.ts';
 import type { FenceReading } from '../../../control/ring/fence-reading.ts';
 import { escapeText } from '../../../core/protocol/codec/text.ts';
-import { type RingReading, whoAt } from '../reading.ts';
-import type { Measurement } from './signal.ts';
+import { possiblyForeignNames, type RingReading, whoAt } from '../reading.ts';
+import { nameList } from '../words.ts';
+import type { Measurement, SignalState } from './signal.ts';
 
 export const GOOD: Measurement = { state: 'good' };
 
@@ -13,24 +14,37 @@ export function activeFences({ fences }: RingReading): readonly FenceReading[] {
   return fences.filter(({ isAppUp, isIdle }) => isAppUp !== false && !isIdle);
 }
 
-/** Returns the symptoms that `select` picks at each fence. `app` is the escaped name of that fence's app. */
+/** A symptom at one fence. `app` is the escaped name of that fence's app. */
+type Seen<One> = One & { readonly app: string };
+
+/** Returns the symptoms that `select` picks at each fence, except those with members that may be foreign. */
 export function seenBy<One extends AffectedPeer>(
   reading: RingReading,
   select: (symptoms: Symptoms) => readonly One[],
-): (One & { readonly app: string })[] {
+  skippedNames: ReadonlySet<string | undefined> = possiblyForeignNames(reading),
+): Seen<One>[] {
   return activeFences(reading).flatMap(({ app, config, symptoms }) =>
-    select(symptoms).map((symptom) => ({ ...symptom, app: escapeText(app ?? config.name) })),
+    select(symptoms)
+      .filter(({ name }) => !skippedNames.has(name))
+      .map((symptom) => ({ ...symptom, app: escapeText(app ?? config.name) })),
   );
 }
 
-export function describePeers(
+export function earliestMs({ nowMs }: RingReading, symptoms: readonly AffectedPeer[]): number {
+  return symptoms.reduce((earliest, { sinceMs }) => Math.min(earliest, sinceMs), nowMs);
+}
+
+/** Returns undefined if there are no symptoms. `say` receives the lists of the peers and of the apps that saw them. */
+export function measurementOf(
   reading: RingReading,
-  symptoms: readonly AffectedPeer[],
-): Required<Pick<Measurement, 'peers' | 'sinceMs'>> {
-  return {
-    peers: [...new Set(whoAt(reading, symptoms))],
-    sinceMs: symptoms.reduce((earliest, { sinceMs }) => Math.min(earliest, sinceMs), reading.nowMs),
-  };
+  state: SignalState,
+  symptoms: readonly (AffectedPeer & { readonly app?: string })[],
+  say: (peers: string, apps: string) => string,
+): Measurement | undefined {
+  if (symptoms.length === 0) return undefined;
+  const peers = [...new Set(whoAt(reading, symptoms))];
+  const apps = symptoms.flatMap(({ app }) => app ?? []).sort();
+  return { state, text: say(nameList(peers), nameList(apps)), peers, sinceMs: earliestMs(reading, symptoms) };
 }
 
 /** Returns a sentence if none of the ring's fences can read its gossip. */

@@ -5,52 +5,59 @@ import { isPresent } from '../../../control/ring/members.ts';
 import { ABSENT_AFTER_MS, BRIEF_RETURN_MS } from '../../../core/gossip/history/kinds.ts';
 import { possiblyForeignNames, type RingReading, whoAt } from '../reading.ts';
 import { nameList, sentences } from '../words.ts';
-import { activeFences, describePeers, GOOD, seenBy, whyGossipUnread } from './observations.ts';
+import { activeFences, GOOD, measurementOf, seenBy, whyGossipUnread } from './observations.ts';
 import type { Measurement } from './signal.ts';
 
 /**
- * A member keeps being suspected only if its last suspicion is this recent. `member_flapping` lasts longer, but a
- * repair such as a stage change clears it.
+ * A member has recovered once it is seen to run for this long without a suspicion. `member_flapping` lasts longer, but
+ * a repair such as a stage change clears it.
  */
-const SUSPECTED_WITHIN_MS = 30_000;
+const RECOVERED_AFTER_MS = 30_000;
 
 /** How long a member's failure leaves `members` unknown, if no list says whether the member should still exist. */
 export const FAILURE_UNEXPLAINED_MS = 300_000;
 /** A replacement may join before the others have noticed the crash, which usually takes less than this. */
 const DECLARED_DEAD_WITHIN_MS = 30_000;
 
+/** Of several measurements with the same state, the first is reported. */
+const MEMBER_MEASURES = [
+  measureUnwantedMembers,
+  measureUnmergedMembers,
+  measureAbsences,
+  measureUnlistedFailures,
+  measureRepeatedJoins,
+  measureReturns,
+];
+
 export function measureMembers(reading: RingReading): Measurement {
   const whyUnread = whyGossipUnread(reading);
   if (whyUnread !== undefined) return { state: 'not_measured', text: whyUnread };
   if (activeFences(reading).length === 0)
     return { state: 'unknown', text: 'The app is not listening on its gossip port, so its member table is not known.' };
-  const unwanted = measureUnwantedMembers(reading) ?? measureUnmergedMembers(reading);
-  if (unwanted !== undefined) return unwanted;
+  const measured = MEMBER_MEASURES.flatMap((measure) => measure(reading) ?? []);
+  return measured.find(({ state }) => state === 'bad') ?? measured[0] ?? GOOD;
+}
+
+function measureAbsences(reading: RingReading): Measurement | undefined {
   // `reading.missing` is newer than the last scan, and omits the members that advertise another address.
   const missing = new Set(reading.missing.map(({ address }) => address));
-  const absent = seenBy(reading, ({ absent }) => absent).filter(({ address }) => missing.has(address));
+  const absent = seenBy(reading, ({ absent }) => absent, new Set()).filter(({ address }) => missing.has(address));
   const lasting = absent.filter(({ sinceMs }) => reading.nowMs - sinceMs >= ABSENT_AFTER_MS);
-  const reported = lasting.length > 0 ? lasting : absent;
-  if (reported.length === 0)
-    return measureUnlistedFailures(reading) ?? measureRepeatedJoins(reading) ?? measureReturns(reading);
-  const described = describePeers(reading, reported);
-  const text = `Not alive in the member table of ${nameList(reported.map(({ app }) => app))}: ${nameList(described.peers)}.`;
-  return { state: lasting.length > 0 ? 'bad' : 'unknown', text, ...described };
+  const say = (peers: string, apps: string) => `Not alive in the member table of ${apps}: ${peers}.`;
+  return measurementOf(reading, 'bad', lasting, say) ?? measurementOf(reading, 'unknown', absent, say);
 }
 
 function measureUnmergedMembers(reading: RingReading): Measurement | undefined {
-  const foreign = possiblyForeignNames(reading);
-  const unmerged = seenBy(reading, ({ unmerged }) => unmerged).filter(({ name }) => !foreign.has(name));
-  if (unmerged.length === 0) return undefined;
-  const described = describePeers(reading, unmerged);
-  const apps = nameList(unmerged.map(({ app }) => app).sort());
-  const text = `Gossip reports ${nameList(described.peers)} as alive, but the member table of ${apps} does not.`;
-  return {
-    state: 'bad',
-    text,
-    advice: `Check the log of ${apps} for gossip that the app refuses to merge.`,
-    ...described,
-  };
+  const unmerged = seenBy(reading, ({ unmerged }) => unmerged);
+  const say = (peers: string, apps: string) =>
+    `Gossip reports ${peers} as alive, but the member table of ${apps} does not.`;
+  const measured = measurementOf(
+    reading,
+    unmerged.some(({ isLasting }) => isLasting) ? 'bad' : 'unknown',
+    unmerged,
+    say,
+  );
+  return measured && { ...measured, advice: "Check the app's log for gossip that it refuses to merge." };
 }
 
 /**
@@ -75,28 +82,25 @@ function measureUnlistedFailures(reading: RingReading): Measurement | undefined 
   );
   const newcomers = present.filter(({ firstSeenMs }) => firstSeenMs > lostMs);
   if (failed.length <= newcomers.length) return undefined;
-  const described = describePeers(reading, failed);
-  const text = `Declared dead without leaving the ring: ${nameList(described.peers)}. Without admit.dns or admit.pods, the fence cannot tell a removed member from an unreachable one.`;
-  return { state: 'unknown', text, ...described };
+  const say = (peers: string) =>
+    `Declared dead without leaving the ring: ${peers}. Without admit.dns or admit.pods, the fence cannot tell a removed member from an unreachable one.`;
+  return measurementOf(reading, 'unknown', failed, say);
 }
 
 /** Only the app knows whether its latest join has succeeded, so this leaves the signal unknown. */
 function measureRepeatedJoins(reading: RingReading): Measurement | undefined {
-  const repeatedJoins = seenBy(reading, ({ repeatedJoins }) => repeatedJoins);
-  if (repeatedJoins.length === 0) return undefined;
-  const described = describePeers(reading, repeatedJoins);
-  const apps = nameList(repeatedJoins.map(({ app }) => app).sort());
-  const text = `Joins from ${apps} to ${nameList(described.peers)} keep being repeated, so they may be failing. Check the app's log.`;
-  return { state: 'unknown', text, ...described };
+  const joins = seenBy(reading, ({ repeatedJoins }) => repeatedJoins);
+  const say = (peers: string, apps: string) =>
+    `Joins from ${apps} to ${peers} keep being repeated, so they may be failing. Check the app's log.`;
+  return measurementOf(reading, 'unknown', joins, say);
 }
 
 /** A member that can be heard but not reached refutes its death now and then, and is declared dead again. */
-function measureReturns(reading: RingReading): Measurement {
+function measureReturns(reading: RingReading): Measurement | undefined {
   const returned = seenBy(reading, ({ justReturned }) => justReturned);
-  if (returned.length === 0) return GOOD;
-  const described = describePeers(reading, returned);
-  const text = `Alive again after a long absence, but for less than ${BRIEF_RETURN_MS / 1_000} s so far: ${nameList(described.peers)}.`;
-  return { state: 'unknown', text, ...described };
+  const say = (peers: string) =>
+    `Alive again after a long absence, but for less than ${BRIEF_RETURN_MS / 1_000} s so far: ${peers}.`;
+  return measurementOf(reading, 'unknown', returned, say);
 }
 
 /**
@@ -118,36 +122,28 @@ function measureUnwantedMembers(reading: RingReading): Measurement | undefined {
     if (ownership.is === 'foreign') foreign.push(peer);
     else if (warned.has(member.name) && !seemsOurs) unlisted.push(peer);
   }
-  if (foreign.length + unlisted.length === 0) return undefined;
   const text = sentences(
     foreign.length > 0 && `The ring has foreign members: ${nameList(whoAt(reading, foreign))}.`,
     unlisted.length > 0 && `The ring has members that are not on the allowlist: ${nameList(whoAt(reading, unlisted))}.`,
   );
-  return { state: 'bad', text, ...describePeers(reading, [...foreign, ...unlisted]) };
+  return measurementOf(reading, 'bad', [...foreign, ...unlisted], () => text);
 }
 
 export function measureStability(reading: RingReading): Measurement {
   const whyUnread = whyGossipUnread(reading);
   if (whyUnread !== undefined) return { state: 'not_measured', text: whyUnread };
-  const foreign = possiblyForeignNames(reading);
-  const flapping = activeFences(reading)
-    .flatMap(({ symptoms }) => symptoms.flapping)
-    .filter(({ lastMs }) => reading.nowMs - lastMs <= SUSPECTED_WITHIN_MS);
-  const recurring = seenBy(reading, ({ recurringAbsences }) => recurringAbsences);
-  const suspected = [...flapping, ...recurring].filter(({ name = '' }) => !foreign.has(name));
-  if (suspected.length === 0) return measureAppSuspicions(reading, foreign);
-  const described = describePeers(reading, suspected);
-  return { state: 'bad', text: `Other members keep marking ${nameList(described.peers)} as suspect.`, ...described };
+  const flapping = seenBy(reading, ({ flapping }) => flapping).filter(
+    ({ runningMs }) => runningMs <= RECOVERED_AFTER_MS,
+  );
+  const suspected = [...flapping, ...seenBy(reading, ({ recurringAbsences }) => recurringAbsences)];
+  const say = (peers: string) => `Other members keep marking ${peers} as suspect.`;
+  return measurementOf(reading, 'bad', suspected, say) ?? measureAppSuspicions(reading) ?? GOOD;
 }
 
 /** Members that are restarted one by one without leaving look the same, so this leaves the signal unknown. */
-function measureAppSuspicions(reading: RingReading, foreign: ReadonlySet<string>): Measurement {
-  const accused = seenBy(reading, ({ wronglySuspected }) => wronglySuspected).filter(
-    ({ name = '' }) => !foreign.has(name),
-  );
-  if (accused.length === 0) return GOOD;
-  const described = describePeers(reading, accused);
-  const apps = nameList(accused.map(({ app }) => app).sort());
-  const text = `${apps} repeatedly suspected members that are running: ${nameList(described.peers)}. Check that it receives gossip, and that it has enough CPU.`;
-  return { state: 'unknown', text, ...described };
+function measureAppSuspicions(reading: RingReading): Measurement | undefined {
+  const accused = seenBy(reading, ({ wronglySuspected }) => wronglySuspected);
+  const say = (peers: string, apps: string) =>
+    `${apps} repeatedly suspected members that are running: ${peers}. Check that it receives gossip, and that it has enough CPU.`;
+  return measurementOf(reading, 'unknown', accused, say);
 }

@@ -1,10 +1,11 @@
 /** Measures the signals about Ringfence's own setup: `coverage` and `freshness`. */
 import { staleSources } from '../../../control/health/stale-sources.ts';
 import { isPresent } from '../../../control/ring/members.ts';
+import { observedMs } from '../../../core/gossip/history/peer-history.ts';
 import { escapeText } from '../../../core/protocol/codec/text.ts';
-import type { RingReading } from '../reading.ts';
+import { type RingReading, whoAt } from '../reading.ts';
 import { nameList, sentences } from '../words.ts';
-import { describePeers, GOOD } from './observations.ts';
+import { GOOD } from './observations.ts';
 import type { Measurement } from './signal.ts';
 
 /** A change of leader causes a shorter silence than this. */
@@ -12,12 +13,12 @@ export const LEADER_SILENT_AFTER_MS = 60_000;
 
 /** Measures what the peers' fences report. The table of findings marks the local kinds of bypass. */
 export function measureCoverage(reading: RingReading): Measurement {
-  const bypassed = reading.members.flatMap(({ member: { name, address }, directEvidence }) => {
+  const bypassed = reading.members.flatMap(({ member, directEvidence }) => {
     const fence = directEvidence?.fence;
-    return fence?.outcome === 'fence' && fence.isBypassed ? { name, address, sinceMs: reading.nowMs } : [];
+    return fence?.outcome === 'fence' && fence.isBypassed ? member : [];
   });
   if (bypassed.length === 0) return measureUnfencedRingPort(reading) ?? measureUnconfirmedPort(reading);
-  const { peers } = describePeers(reading, bypassed);
+  const peers = whoAt(reading, bypassed);
   return { state: 'bad', text: `The outbound gossip of ${nameList(peers)} bypasses its fence.`, peers };
 }
 
@@ -42,15 +43,16 @@ function measureUnconfirmedPort({ fences }: RingReading): Measurement {
 }
 
 /** The leader adds the nodes that do not respond to it (`node_silent`). */
-export function measureFreshness({ fences, leaderContactMs, startedMs, nowMs }: RingReading): Measurement {
+export function measureFreshness({ fences, lowest, leaderContactMs, startedMs, nowMs }: RingReading): Measurement {
+  const { stall } = lowest.symptoms;
   const sources = fences.flatMap((fence) => fence.sources);
-  const stale = staleSources(sources, startedMs, nowMs).map(({ kind, name, sinceMs }) => ({
+  const stale = staleSources(sources, startedMs, nowMs, stall).map(({ kind, name, sinceMs }) => ({
     who: kind === 'pods' ? 'the API server' : `DNS for ${escapeText(name)}`,
     sinceMs,
   }));
   if (leaderContactMs !== undefined) {
     const sinceMs = Math.max(leaderContactMs, startedMs);
-    if (nowMs - sinceMs >= LEADER_SILENT_AFTER_MS) stale.push({ who: 'the leader', sinceMs });
+    if (observedMs(sinceMs, nowMs, stall) >= LEADER_SILENT_AFTER_MS) stale.push({ who: 'the leader', sinceMs });
   }
   if (stale.length === 0) return GOOD;
   const peers = [...new Set(stale.map(({ who }) => who))];

@@ -1,17 +1,14 @@
 /** Measures the signals that come from the traffic through the fences: `exchanges` and `harm`. */
 import { guardsOutbound } from '../../../control/fence/state.ts';
 import type { FailedConnection } from '../../../control/health/symptoms.ts';
+import { CAUSE_MAX_BYTES } from '../../../core/gossip/history/kinds.ts';
 import { REASON_SENTENCES } from '../../../core/policy/reason.ts';
 import { isBelow } from '../../../core/policy/stage.ts';
 import { escapeText } from '../../../core/protocol/codec/text.ts';
-import { unreachableMembers } from '../of-reachability.ts';
-import { possiblyForeignNames, type RingReading, whoAt } from '../reading.ts';
+import { type RingReading, whoAt } from '../reading.ts';
 import { nameList, sentences } from '../words.ts';
-import { activeFences, describePeers, GOOD, seenBy, whyGossipUnread } from './observations.ts';
-import { measureMembers, measureStability } from './of-members.ts';
+import { activeFences, earliestMs, GOOD, measurementOf, seenBy, whyGossipUnread } from './observations.ts';
 import { isInDoubt, type Measurement } from './signal.ts';
-
-const CAUSE_MAX_BYTES = 200;
 
 /** Each text follows "The last attempt". */
 const RESULT_TEXTS: Readonly<Record<FailedConnection['result'], string>> = {
@@ -37,40 +34,27 @@ function adviceFor({ reason, peerError }: FailedConnection): string | undefined 
 
 export function measureExchanges(reading: RingReading): Measurement {
   const joins = seenBy(reading, ({ failedJoins }) => failedJoins);
-  const foreign = possiblyForeignNames(reading);
-  const unreachable = unreachableMembers(reading)
-    .filter(({ name }) => !foreign.has(name))
-    .map((one) => ({ ...one, app: escapeText(one.from) }));
-  const established = seenBy(reading, ({ failingPeers }) => failingPeers).filter(({ name = '' }) => !foreign.has(name));
-  const failing = joins.length > 0 ? joins : [...unreachable, ...established];
+  const failing =
+    joins.length > 0 ? joins : seenBy(reading, ({ unreachable, failingPeers }) => [...unreachable, ...failingPeers]);
   const [first] = failing;
   if (first === undefined) {
     const whyNot = whyGossipUnread(reading) ?? whyConnectionsUnseen(reading);
-    return whyNot === undefined ? measurePings(reading, foreign) : { state: 'not_measured', text: whyNot };
+    return whyNot === undefined ? (measurePings(reading) ?? GOOD) : { state: 'not_measured', text: whyNot };
   }
-  const described = describePeers(reading, failing);
-  const apps = nameList(failing.map(({ app }) => app).sort());
-  const peers = nameList(described.peers);
-  const what =
+  const last = `The last attempt ${resultText(first)}.`;
+  const say = (peers: string, apps: string) =>
     joins.length > 0
-      ? `${apps} tried to join ${peers}, and still knows no other member.`
-      : `Connections from ${apps} to ${peers} keep failing.`;
-  return {
-    state: 'bad',
-    text: `${what} The last attempt ${resultText(first)}.`,
-    advice: adviceFor(first),
-    ...described,
-  };
+      ? `${apps} tried to join ${peers}, and still knows no other member. ${last}`
+      : `Connections from ${apps} to ${peers} keep failing. ${last}`;
+  return { ...(measurementOf(reading, 'bad', failing, say) ?? GOOD), advice: adviceFor(first) };
 }
 
 /** On a slow link the acks are merely late, and gossip works. So retried pings leave the signal unknown, not bad. */
-function measurePings(reading: RingReading, foreign: ReadonlySet<string>): Measurement {
-  const retried = seenBy(reading, ({ retriedPings }) => retriedPings).filter(({ name = '' }) => !foreign.has(name));
-  if (retried.length === 0) return GOOD;
-  const described = describePeers(reading, retried);
-  const apps = nameList(retried.map(({ app }) => app).sort());
-  const text = `UDP pings from ${apps} to ${nameList(described.peers)} keep timing out, and are retried over TCP. Check for packet loss, latency, and firewalls that block UDP.`;
-  return { state: 'unknown', text, ...described };
+function measurePings(reading: RingReading): Measurement | undefined {
+  const retried = seenBy(reading, ({ retriedPings }) => retriedPings);
+  const say = (peers: string, apps: string) =>
+    `UDP pings from ${apps} to ${peers} keep timing out, and are retried over TCP. Check for packet loss, latency, and firewalls that block UDP.`;
+  return measurementOf(reading, 'unknown', retried, say);
 }
 
 function whyConnectionsUnseen({ fences }: RingReading): string | undefined {
@@ -82,7 +66,8 @@ function whyConnectionsUnseen({ fences }: RingReading): string | undefined {
   return usesKernelPath ? 'Most connections take the kernel path.' : undefined;
 }
 
-export function measureHarm(reading: RingReading): Measurement {
+/** `ofGossip` are the measurements of the signals `members`, `exchanges` and `stability`. */
+export function measureHarm(reading: RingReading, ofGossip: readonly Measurement[]): Measurement {
   // An app that exits when its join is rejected is rarely running, so fences whose app is down count too.
   const blocked = reading.fences.flatMap(({ config, symptoms, isIdle }) =>
     isIdle ? [] : symptoms.blocked.map((one) => ({ ...one, fence: config.name })),
@@ -90,11 +75,11 @@ export function measureHarm(reading: RingReading): Measurement {
   const members = blocked.filter(({ isMember }) => isMember);
   const reported = members.length > 0 ? members : blocked;
   const [first] = reported;
-  if (first === undefined) return measureRejectedJoins(reading) ?? measureRewrites(reading);
-  const described = describePeers(reading, reported);
+  if (first === undefined) return measureRejectedJoins(reading) ?? measureRewrites(reading, ofGossip.filter(isInDoubt));
   const fences = nameList(reported.map(({ fence }) => fence).sort());
-  const text = `Ringfence keeps rejecting gossip with ${nameList(described.peers)} at the fence ${fences} (${first.reason}). ${REASON_SENTENCES[first.reason]}`;
-  return { state: members.length > 0 ? 'bad' : 'unknown', text, ...described };
+  const say = (peers: string) =>
+    `Ringfence keeps rejecting gossip with ${peers} at the fence ${fences} (${first.reason}). ${REASON_SENTENCES[first.reason]}`;
+  return measurementOf(reading, members.length > 0 ? 'bad' : 'unknown', reported, say) ?? GOOD;
 }
 
 /** The rejections are right if the app's join addresses are wrong, so they leave the signal unknown. */
@@ -105,20 +90,19 @@ function measureRejectedJoins(reading: RingReading): Measurement | undefined {
   if (rejected.length === 0) return undefined;
   const apps = nameList(rejected.map(({ app }) => app).sort());
   const text = `Ringfence has rejected the joins of ${apps}. If the join addresses are right, compare the cluster label and the allowlist at both ends.`;
-  return { state: 'unknown', text, sinceMs: describePeers(reading, rejected).sinceMs };
+  return { state: 'unknown', text, sinceMs: earliestMs(reading, rejected) };
 }
 
 /** A fence also blocks gossip if it rewrites it to a form that an app drops. The fence cannot see those drops. */
-function measureRewrites(reading: RingReading): Measurement {
+function measureRewrites(reading: RingReading, doubts: readonly Measurement[]): Measurement {
+  if (doubts.length === 0) return GOOD;
   const fences = activeFences(reading);
   const unverified = fences.flatMap(({ config, hasUnverifiedLabelMode }) =>
     hasUnverifiedLabelMode ? config.name : [],
   );
   const unlabelled = fences.some(({ stage }) => !isBelow(stage, 'label')) ? unlabelledMembers(reading) : [];
-  if (unverified.length + unlabelled.length === 0) return GOOD;
-  const doubts = [measureMembers(reading), measureExchanges(reading), measureStability(reading)].filter(isInDoubt);
   const affected = unlabelled.filter((who) => doubts.some(({ peers = [] }) => peers.includes(who)));
-  if (doubts.length === 0 || unverified.length + affected.length === 0) return GOOD;
+  if (unverified.length + affected.length === 0) return GOOD;
   const text = sentences(
     unverified.length > 0 &&
       `The fence ${nameList(unverified)} rewrites the cluster label because of app.takes, which it cannot verify. If that setting is wrong, the app drops its peers' gossip.`,

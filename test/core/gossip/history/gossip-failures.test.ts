@@ -1,6 +1,8 @@
 /** Which symptoms follow from the ring's own gossip. */
+
 import t from 'tap';
 import { memberSymptoms } from '../../../../src/control/health/member-symptoms.ts';
+import type { FrameSource } from '../../../../src/core/gossip/gossip.ts';
 import { SERIES_RULES } from '../../../../src/core/gossip/history/kinds.ts';
 import { createGossipView } from '../../../../src/core/gossip/view.ts';
 import type { Message } from '../../../../src/core/protocol/messages.ts';
@@ -79,7 +81,16 @@ t.test('a member flaps after three refuted suspicions, until it is heard again w
   flap(1, 30);
   const times = { sinceMs: START_MS + 30_000, lastMs: START_MS + 90_000 };
   t.strictSame(read().flapping, [
-    { name: 'm-1', address: addressOf(1), port: 7946, count: 3, ...times, accusers: ['m-2'], hasUnknownAccuser: false },
+    {
+      name: 'm-1',
+      address: addressOf(1),
+      port: 7946,
+      count: 3,
+      ...times,
+      accusers: ['m-2'],
+      runningMs: 0,
+      hasUnknownAccuser: false,
+    },
   ]);
   pass(SERIES_RULES.suspicion.pauseMs / 1_000 + 1);
   t.strictSame(names('flapping'), ['m-1']);
@@ -147,18 +158,20 @@ t.test("an app that receives no packets learns of its suspicions from its peers'
 
 t.test("the app's refuted suspicions of different members count together, until they pause", async (t) => {
   /** After each pause but the last, `accuser` suspects another member. */
-  const isLasting = (pausesS: readonly number[], { accuser = 'app', isRefuted = true } = {}) => {
-    const { hear, say, pass, names } = ring();
+  const isLasting = (pausesS: readonly number[], { accuser = 'app', isRefuted = true, isHeard = true } = {}) => {
+    const { hear, say, pass, names, datagram } = ring();
     for (const [i, pauseS] of pausesS.entries()) {
       pass(pauseS);
       if (i === pausesS.length - 1) break;
       for (let repeat = 0; repeat < 3; repeat++) say(suspect(`m-${i + 1}`, 1, accuser));
       if (isRefuted) hear(alive(`m-${i + 1}`, addressOf(i + 1), { Incarnation: 2 }));
     }
+    if (isHeard && isRefuted) datagram(1);
     return names('wronglySuspected').length > 0;
   };
   t.ok(isLasting([0, 20, 25, 60]));
   t.notOk(isLasting([0, 20, 25, 61]), 'they have ended');
+  t.ok(isLasting([0, 20, 25, 70], { isHeard: false }), 'time alone is no evidence');
   t.notOk(isLasting([0, 45, 0]), 'too few');
   t.notOk(isLasting([0, 2, 2, 45]), 'one slow moment');
   t.notOk(isLasting([0, 20, 25, 0], { isRefuted: false }), 'the members are down');
@@ -243,14 +256,14 @@ t.test('an outage of both protocols, a lossy link and dskit are no blocked UDP',
 
 t.test('a member that the app keeps receiving but does not list is refused, until the app shows it', async (t) => {
   for (const end of ['table', 'ping', 'death'] as const) {
-    const { hear, say, pass, sendTable, names } = ring();
+    const { hear, say, pass, sendTable, names, read } = ring();
     pass(10);
     sendTable([2, 3, 4]);
     hear(alive('m-1', addressOf(1)));
-    t.strictSame(names('unmerged'), []);
+    t.equal(read().unmerged[0]?.isLasting, false);
     sendTable([2, 3, 4]);
     pass(1_000);
-    t.strictSame(names('unmerged'), ['m-1']);
+    t.equal(read().unmerged[0]?.isLasting, true);
     if (end === 'table') sendTable(HOSTS);
     else if (end === 'ping') say(ping('m-1', 'app'));
     else hear(dead('m-1', 1, 'm-2'));
@@ -260,13 +273,13 @@ t.test('a member that the app keeps receiving but does not list is refused, unti
 
 t.test('a table shows no refusal if gossip has not offered the member, or if it was truncated', async (t) => {
   const refusedAfter = (isOffered: boolean, nodes: number) => {
-    const { hear, pass, sendTable, names } = ring();
+    const { hear, pass, sendTable, read } = ring();
     for (let i = 0; i < 4; i++) {
       if (isOffered) hear(alive('m-1', addressOf(1)));
       pass(10);
       sendTable([2, 3, 4], nodes);
     }
-    return names('unmerged');
+    return read().unmerged.flatMap(({ name, isLasting }) => (isLasting ? name : []));
   };
   t.strictSame([refusedAfter(true, 3), refusedAfter(false, 3), refusedAfter(true, 4)], [['m-1'], [], []]);
 });
@@ -286,4 +299,23 @@ t.test('an app that keeps joining is reported if it began by refusing the respon
   t.strictSame(rejoinedAfter(2), ['m-1']);
   t.strictSame(rejoinedAfter(1), [], 'it has restarted, and repeats its joins on purpose');
   t.strictSame(rejoinedAfter(2, { direction: 'inbound' }), [], 'the peer keeps joining');
+});
+
+t.test("an error counts only as a response to the app, and the peer's text is escaped", async (t) => {
+  const errorAfter = (source: FrameSource, text: string) => {
+    const gossip = createGossipView({
+      startedMs: START_MS,
+      identity: { cidrs: [], names: [] },
+      graceMs: 0,
+      proven: () => false,
+    });
+    gossip.message(source, { type: 'err', Error: text });
+    return gossip.history.get('errorResponse', { address: source.peer.address })?.detail;
+  };
+  const response = appFrame({ kind: 'stream', answer: true });
+  t.strictSame(errorAfter(response, 'ringfence: not admitted'), { from: 'fence', text: 'not admitted' });
+  t.strictSame(errorAfter(response, 'no installed keys'), { from: 'app', text: 'no installed keys' });
+  t.equal(errorAfter(frame({ kind: 'stream' }), 'ringfence: not admitted'), undefined, 'anyone can send a request');
+  t.equal(errorAfter(appFrame(), 'ringfence: not admitted'), undefined);
+  t.ok(/^[ -~]{100,300}$/.test(errorAfter(response, `\u001b[2J${'a'.repeat(10_000)}`)?.text ?? ''));
 });

@@ -2,6 +2,7 @@ import t from 'tap';
 import { type FailureKind, SERIES_RULES } from '../../../../src/core/gossip/history/kinds.ts';
 import {
   BLIND_AFTER_MS,
+  observedMs,
   PeerHistory,
   type PeerMember,
   TRACKED_PEERS_MAX,
@@ -196,4 +197,19 @@ t.test('a flood cannot displace a protected series, and one call forgets all', a
   t.ok(history.get('join', { address: 'member' }));
   history.forget('join');
   t.strictSame(history.all('join'), []);
+});
+
+t.test('the time of a stall is not observed, even before the next review', async (t) => {
+  const history = new PeerHistory();
+  const peers = { memberAt: () => undefined, isExpected: () => false };
+  const observedAt = (sinceMs: number, nowMs: number) => observedMs(sinceMs, nowMs, history.lastStall(nowMs));
+  history.review(10_000, peers);
+  t.equal(observedAt(5_000, 12_000), 7_000);
+  t.equal(observedAt(5_000, 70_000), 5_000);
+  history.review(70_000, peers);
+  history.review(72_000, peers);
+  t.strictSame(
+    [5_000, 30_000, 71_000].map((sinceMs) => observedAt(sinceMs, 72_000)),
+    [7_000, 2_000, 1_000],
+  );
 });

@@ -331,7 +331,11 @@ t.test('a member with another key is named, and its own fence blames the app', a
     const peer = { address, frames, byApp: 'refused', byPeer: 'unknown', state: 'apart', lastMs: 1 } as const;
     return changed(fedFence(), { inspection: { seals: { peers: () => [peer], evictions: () => 0 }, ...more } });
   };
-  matches(t, await verdictOf(sealedBy('10.0.0.9', 'labelled')), /^unsure: The gossip key of 10.0.0.9 does not match/);
+  matches(
+    t,
+    await verdictOf(sealedBy('10.0.0.9', 'labelled')),
+    /^unsure: Decryption with the gossip key fails between 10.0.0.9 and/,
+  );
   matches(t, await verdictOf(sealedBy('10.0.0.9', 'unlabelled')), /^own/, 'it may be of another ring');
   matches(t, await verdictOf(sealedBy('10.0.0.1', 'labelled')), /^own/, 'it is alive in the ring');
   const odd = sealedBy('10.0.0.9', 'labelled', { keysMismatch: () => true, peerWithFittingKey: () => '10.0.0.9' });
