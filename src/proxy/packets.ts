@@ -8,22 +8,23 @@ import { FOR_MEMBERS_ONLY, type PacketPart, quarantinePacket } from '../core/gos
 import { isSkipped } from '../core/gossip/read-gossip.ts';
 import { appSealForm, type Direction, type FrameState, labelStateOf, wireSealForm } from '../core/policy/decide.ts';
 import type { ShieldReason } from '../core/policy/reason.ts';
-import { exploitInPacket, type MayReach } from '../core/policy/shield.ts';
+import { exploitInLargePacket, exploitInPacket, type MayReach } from '../core/policy/shield.ts';
 import { formatAddress } from '../core/protocol/address.ts';
 import {
   type Keyring,
   looksEncrypted,
   namesFields,
   type OpenedFrame,
-  openSealedPacket,
-  sealPacket,
+  openSealedPacketInSteps,
+  sealPacketInSteps,
 } from '../core/protocol/encryption.ts';
 import { encodeLabelHeader, peekPacketLabel, sameBytes } from '../core/protocol/label.ts';
 import { LABEL_HEADER_BYTES } from '../core/protocol/limits.ts';
 import { MESSAGE_TYPE } from '../core/protocol/message-type.ts';
 import { isFencePing, type Message } from '../core/protocol/messages.ts';
-import { decodePacket } from '../core/protocol/packet.ts';
+import { type DecodedPacket, decodePacketInSteps } from '../core/protocol/packet.ts';
 import type { Transport } from '../core/protocol/stream-header.ts';
+import { finish, type Work } from '../core/protocol/work.ts';
 import { mayBeSealed, notePacketOfApp } from './app.ts';
 import type { FenceContext } from './contract.ts';
 import {
@@ -48,7 +49,8 @@ const NO_BYTES = new Uint8Array(0);
 
 /**
  * Filters one fence's packets in one direction. Each thread has its own PacketGate. The fields describe the last
- * packet, and are valid until the next call of `pass`.
+ * packet, and are valid until the next call of `pass`. Datagrams and Alertmanager's frames are limited to 128 KiB, so
+ * each is processed at once.
  */
 export interface PacketGate {
   /** The label header to be sent before the body if `prefixed` is set. */
@@ -310,7 +312,7 @@ class Gate implements PacketGate, SeenFrame {
     const payload = this.#payload;
     const labelled = rewrite === 'add' || (rewrite === 'keep' && this.state === 'own');
     if (!isObserved && payload.mayChange()) {
-      const kept = payload.rewrite(labelled);
+      const kept = finish(payload.rewrite(labelled));
       if (kept === undefined) return false;
       if (kept !== payload.body()) {
         this.memory = kept;
@@ -374,7 +376,7 @@ export class PacketPayload {
   #keyring: Keyring | undefined;
   #opened: OpenedFrame | undefined;
   #tried = false;
-  #walked: ReturnType<typeof decodePacket> | undefined;
+  #walked: DecodedPacket | undefined;
   #part: PacketPart = 'all';
 
   constructor(context: FenceContext, channel: PacketChannel) {
@@ -409,10 +411,20 @@ export class PacketPayload {
   /** Finds an exploit in the payload that would crash or exhaust the app. The app's own packets are not scanned. */
   findExploit(): ShieldReason | undefined {
     if (this.#channel.direction === 'outbound') return undefined;
-    if (this.#open() === 'exploit') return 'shield_empty_plaintext';
+    if (this.#mustOpen() && finish(this.#open()) === 'exploit') return 'shield_empty_plaintext';
     const datagram = this.#channel.transport === 'native';
     if (this.#opened !== undefined) return exploitInPacket(this.#opened.plain, this.#mayReach, datagram);
-    const exploit = exploitInPacket(this.#memory, this.#mayReach, datagram, this.#at, this.#end);
+    return this.#unlessCiphertext(exploitInPacket(this.#memory, this.#mayReach, datagram, this.#at, this.#end));
+  }
+
+  /** The same for a dskit packet, which may be large. A datagram does without, because a generator is an allocation. */
+  *findExploitInSteps(): Work<ShieldReason | undefined> {
+    if (this.#channel.direction === 'outbound') return undefined;
+    if (this.#mustOpen() && (yield* this.#open()) === 'exploit') return 'shield_empty_plaintext';
+    return this.#unlessCiphertext(yield* exploitInLargePacket(this.#opened?.plain ?? this.body(), this.#mayReach));
+  }
+
+  #unlessCiphertext(exploit: ShieldReason | undefined): ShieldReason | undefined {
     if (exploit === undefined || !this.#isCiphertext()) return exploit;
     // The payload is probably ciphertext. By chance, ciphertext can decode as a list that contains an address. It then
     // looks like a reflection exploit, which makes the app send to a third party. Ciphertext never contains a field
@@ -480,10 +492,15 @@ export class PacketPayload {
     return true;
   }
 
-  #walk(): ReturnType<typeof decodePacket> {
-    this.#open();
-    this.#walked ??= decodePacket(this.#opened?.plain ?? this.body());
+  /** Decodes the messages, which the methods about broadcasts otherwise do at once. */
+  *decode(): Work<DecodedPacket> {
+    if (this.#mustOpen()) yield* this.#open();
+    this.#walked = yield* decodePacketInSteps(this.#opened?.plain ?? this.body());
     return this.#walked;
+  }
+
+  #walk(): DecodedPacket {
+    return this.#walked ?? finish(this.decode());
   }
 
   /**
@@ -500,20 +517,20 @@ export class PacketPayload {
    * nothing changed. The result is undefined if quarantine removed everything. The fence must not send an empty packet,
    * because that crashes older versions of memberlist. `labelled` is true if a label header will precede the payload.
    */
-  rewrite(labelled: boolean): Uint8Array | undefined {
+  *rewrite(labelled: boolean): Work<Uint8Array | undefined> {
     if (!this.mayChange()) return this.body();
     const { payload, snapshot } = this.#context;
     const { direction } = this.#channel;
     const quarantine = payload.quarantine() ?? (this.#part === 'all' ? undefined : NOBODY_FOREIGN);
     const reseals = direction === 'inbound' || payload.reseal();
-    this.#open();
+    if (this.#mustOpen()) yield* this.#open();
     if (this.#isCiphertext()) return this.body();
     const opened = this.#opened;
     const plain = opened?.plain ?? this.body();
     let kept = plain;
     if (quarantine !== undefined) {
       const way = { ...this.#channel, answer: false };
-      const { packet, stripped, dropped } = quarantinePacket(plain, quarantine, way, this.#part);
+      const { packet, stripped, dropped } = yield* quarantinePacket(plain, quarantine, way, this.#part);
       this.#context.counters.quarantined(stripped, dropped);
       if (packet === undefined) return undefined;
       kept = packet;
@@ -525,23 +542,24 @@ export class PacketPayload {
     if (kept === plain && form === opened.form && (form === 'empty' || label === releaseLabel)) return this.body();
     this.#context.counters.resealed(direction, 'packet');
     const aad = form === 'label' ? releaseLabel : NO_BYTES;
-    return sealPacket(this.#keyring, kept, aad, opened.version, opened.key);
+    return yield* sealPacketInSteps(this.#keyring, kept, aad, opened.version, opened.key);
   }
 
-  /**
-   * Decrypts the payload once, if there are keys. Returns `exploit` if someone with a key crafted the payload to crash
-   * the app on decryption.
-   */
-  #open(): 'exploit' | undefined {
-    if (this.#tried) return undefined;
+  /** Whether there are keys, and the payload has not been decrypted yet. Returns true at most once for each packet. */
+  #mustOpen(): boolean {
+    if (this.#tried) return false;
     this.#tried = true;
     this.#keyring = this.#context.payload.keyring();
-    if (this.#keyring === undefined) return undefined;
+    return this.#keyring !== undefined;
+  }
+
+  /** Decrypts the payload. Returns `exploit` if someone with a key crafted it to crash the app on decryption. */
+  *#open(): Work<'exploit' | undefined> {
     // memberlist authenticates the cluster label as AES-GCM associated data. Try to decrypt with the label even if the
     // packet has no label header. The sender may have encrypted with the label, and a fence without keys may then have
     // stripped the header.
     const { label, releaseLabel } = sealLabelsOf(this.#context, this.#channel.direction === 'inbound');
-    const opened = openSealedPacket(this.#keyring, this.body(), label, releaseLabel);
+    const opened = yield* openSealedPacketInSteps(this.#keyring as Keyring, this.body(), label, releaseLabel);
     const { counters } = this.#context;
     if (opened.ok) {
       this.#opened = opened.value;

@@ -130,7 +130,10 @@ function nodeTimers(): Timers {
     if (nextMs >= dueMs) return;
     clearTimeout(waiting);
     dueMs = nextMs;
-    waiting = setTimeout(check, Math.max(1, nextMs - performance.now())).unref();
+    const delayMs = nextMs - performance.now();
+    // A Node.js timer waits for at least a millisecond, which is longer than a slice of work takes (work-queue.ts).
+    if (delayMs <= 0) setImmediate(check);
+    else waiting = setTimeout(check, Math.max(1, delayMs)).unref();
   };
   const check = (): void => {
     dueMs = Number.POSITIVE_INFINITY;

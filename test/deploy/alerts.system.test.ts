@@ -8,7 +8,7 @@ import type { Source } from '../../src/core/policy/source.ts';
 import { row, situation } from '../control/adoption/readiness/evidence-rows.ts';
 import { IDLE, type StateChange } from '../control/fence/state-kit.ts';
 import { rejection } from '../control/telemetry/helpers.ts';
-import { foreignFrame } from '../core/gossip/frames.ts';
+import { foreignFrame, recordPair } from '../core/gossip/frames.ts';
 import { alive, BASE, mergedRing, ringPair } from '../core/gossip/merged-ring.ts';
 import { requireTools } from '../lab/tools.ts';
 import { podState } from '../report/admin/gateway-state.ts';
@@ -63,7 +63,7 @@ function claimed(ring: GossipView, name: string, host: number): GossipView {
 
 function withForeignInstance(): GossipView {
   const ring = claimed(gossipOf([1, 2, 3]), 'green-0', 9);
-  ring.kv(BASE, ringPair('green-0', '10.0.0.9'));
+  recordPair(ring, BASE, ringPair('green-0', '10.0.0.9'));
   return ring;
 }
 

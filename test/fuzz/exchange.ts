@@ -1,4 +1,5 @@
 /** Plays one TCP exchange through the stream engine, and checks what must hold however it goes. */
+
 import { deepStrictEqual, notStrictEqual, ok, strictEqual } from 'node:assert';
 import { createHash } from 'node:crypto';
 import { createAdmission } from '../../src/core/policy/admission.ts';
@@ -15,6 +16,7 @@ import { encodeLabelHeader } from '../../src/core/protocol/label.ts';
 import { DSKIT_DIGEST_BYTES } from '../../src/core/protocol/limits.ts';
 import { MESSAGE_TYPE } from '../../src/core/protocol/message-type.ts';
 import { decodeStreamHeader, type StreamHeader, type TransportSetting } from '../../src/core/protocol/stream-header.ts';
+import { finish } from '../../src/core/protocol/work.ts';
 import { createAppHealth } from '../../src/proxy/app.ts';
 import type { FenceContext, PathLimits } from '../../src/proxy/contract.ts';
 import type { StreamBudgets } from '../../src/proxy/tcp/budget.ts';
@@ -315,7 +317,7 @@ function assertHarmless(scene: Scene, body: Uint8Array, kind: StreamHeader['kind
   const shield = createStreamShield(USUAL_LIMITS);
   const exploit =
     kind === 'stream'
-      ? shield.push(plain).reason
+      ? finish(shield.push(plain)).reason
       : looksEncrypted(plain)
         ? undefined
         : exploitInPacket(plain, () => true, false);

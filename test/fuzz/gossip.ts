@@ -1,4 +1,5 @@
 /** What the targets of gossip share: seeds from the golden vectors, valid layers around mutated messages, and a ring with a foreigner. */
+
 import { ok } from 'node:assert';
 import type { FrameSource } from '../../src/core/gossip/gossip.ts';
 import { createQuarantine, NO_QUARANTINE_RULES, type QuarantineSet } from '../../src/core/gossip/merge/quarantine.ts';
@@ -8,6 +9,7 @@ import { encodeKvPair, type KvPair, RING_CODEC } from '../../src/core/protocol/d
 import { createKeyring, type Keyring } from '../../src/core/protocol/encryption.ts';
 import { encodeMessage, encodePushPull } from '../../src/core/protocol/messages.ts';
 import { encodeCompound } from '../../src/core/protocol/packet.ts';
+import { finish } from '../../src/core/protocol/work.ts';
 import { alive, dead, frame, ping, row, START_MS, suspect } from '../core/gossip/frames.ts';
 import { ringDesc } from '../core/gossip/ring-desc-fixture.ts';
 import { DOCUMENTS, unhex, type Vector } from '../core/protocol/golden.ts';
@@ -68,7 +70,7 @@ export function packetSeeds(): Uint8Array[] {
     dead('gone'),
     ping('a', FOREIGNER.name),
     ping('a', 'b'),
-    { type: 'user', data: encodeKvPair(ringPair(RING)) } as const,
+    { type: 'user', data: finish(encodeKvPair(ringPair(RING))) } as const,
   ].map(encodeMessage);
   const nested = messages.map((message, i) => compressMessage(message, i % 2 === 0 ? 0 : 1));
   return [...messages, encodeCompound(messages), encodeCompound(nested)];

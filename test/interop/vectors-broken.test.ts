@@ -6,6 +6,7 @@ import { decodeSnappy } from '../../src/core/protocol/codec/snappy.ts';
 import { encodeText } from '../../src/core/protocol/codec/text.ts';
 import { PARTITION_RING_CODEC } from '../../src/core/protocol/dskit-partitions.ts';
 import { decodeKvPair, encodeKvPair, RING_CODEC } from '../../src/core/protocol/dskit-ring.ts';
+import { finish } from '../../src/core/protocol/work.ts';
 import { DOCUMENTS, readPairs, unhex, value } from '../core/protocol/golden.ts';
 import { requireTools } from '../lab/tools.ts';
 import { readInGo, type Written } from './read-in-go.ts';
@@ -59,8 +60,9 @@ t.test('what dskit makes of broken pairs and rings, so do we', { skip }, async (
     const pair = value(decodeKvPair(bytes));
     // Mostly inside the Snappy block, or hardly a change would get past it.
     const inside = [RING_CODEC, PARTITION_RING_CODEC].includes(pair.codec) && i % 4 > 0;
-    const plain = inside ? mutate(value(decodeSnappy(pair.value, 2 ** 20)), below) : undefined;
-    const broken = plain === undefined ? mutate(bytes, below) : encodeKvPair({ ...pair, value: compress(plain) });
+    const plain = inside ? mutate(value(finish(decodeSnappy(pair.value, 2 ** 20))), below) : undefined;
+    const broken =
+      plain === undefined ? mutate(bytes, below) : finish(encodeKvPair({ ...pair, value: compress(plain) }));
     return { kind: 'kv', bytes: broken, expected: {} };
   });
   const answers = await readInGo('dskit', written);

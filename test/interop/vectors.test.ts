@@ -14,6 +14,7 @@ import {
   type Message,
 } from '../../src/core/protocol/messages.ts';
 import { addCrc, decodePacket, encodeCompound } from '../../src/core/protocol/packet.ts';
+import { finish } from '../../src/core/protocol/work.ts';
 import { DOCUMENTS, type Expected, isPacket, openSeal, unhex, type Vector, value } from '../core/protocol/golden.ts';
 import {
   addPacketLabel,
@@ -126,7 +127,11 @@ t.test('dskit reads our key-value pairs and metadata', { skip }, async (t) => {
   }));
   const written: Written[] = [
     ...sent.map(
-      (pair, i): Written => ({ kind: 'kv', bytes: encodeKvPair(pair), expected: { pairs: [facts[i] as object] } }),
+      (pair, i): Written => ({
+        kind: 'kv',
+        bytes: finish(encodeKvPair(pair)),
+        expected: { pairs: [facts[i] as object] },
+      }),
     ),
     { kind: 'kv-run', bytes: encodeKvRun(sent), expected: { pairs: facts } },
   ];

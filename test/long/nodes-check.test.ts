@@ -1,4 +1,5 @@
 /** `ringfence check` with the real kubectl and API server: beside real rings on real nodes, and beside 500 pods whose pages are played. */
+
 import { join } from 'node:path';
 import t from 'tap';
 import type { CheckReport } from '../../src/commands/check/check.ts';
@@ -6,6 +7,7 @@ import { encodeLabelHeader } from '../../src/core/protocol/label.ts';
 import { encodePushPull } from '../../src/core/protocol/messages.ts';
 import { DSKIT_STREAM } from '../../src/core/protocol/stream-header.ts';
 import { createStreamReader } from '../../src/core/protocol/stream-message.ts';
+import { finish } from '../../src/core/protocol/work.ts';
 import { DIST } from '../commands/cli/fence-process.ts';
 import { type Cluster, type Pod, startCluster, waitUntil } from '../kubernetes/rig/nodes/cluster.ts';
 import * as gateways from '../kubernetes/rig/nodes/gateways.ts';
@@ -233,7 +235,7 @@ async function leakInstances(cluster: Cluster, from: Ring, to: Ring): Promise<vo
   const state: Buffer[] = [];
   const limits = { nodes: 10, userBytes: 2 ** 20, expandedBytes: 2 ** 20 };
   const reader = createStreamReader({ userData: (piece) => void state.push(Buffer.from(piece)) }, limits);
-  reader.push(await pushPull(from, Buffer.of(), Buffer.of()));
+  finish(reader.push(await pushPull(from, Buffer.of(), Buffer.of())));
   await pushPull(to, encodeLabelHeader(Buffer.from(to.name)), Buffer.concat(state));
 }
 

@@ -150,7 +150,11 @@ export function handTimers(): HandTimers {
   let nowMs = 0;
   const queue = createTimerQueue(() => nowMs);
   return {
-    set: queue.set,
+    set(ms, fire) {
+      // Work on large messages continues in the next turn, without any time passing.
+      if (ms === 0) setImmediate(() => queue.run(nowMs));
+      return queue.set(ms, fire);
+    },
     pass(ms) {
       nowMs += ms;
       queue.run(nowMs);

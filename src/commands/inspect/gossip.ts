@@ -13,6 +13,7 @@ import type { KvPair } from '../../core/protocol/dskit-ring.ts';
 import { sameBytes } from '../../core/protocol/label.ts';
 import { type Message, NODE_STATE, type PushPullNode } from '../../core/protocol/messages.ts';
 import type { Transport } from '../../core/protocol/stream-header.ts';
+import { finish } from '../../core/protocol/work.ts';
 import type { CapturedEndpoint, Moment } from './capture/tcp.ts';
 import type { Findings } from './findings.ts';
 import type { Merges } from './merges.ts';
@@ -142,7 +143,8 @@ export class CapturedRings {
   }
 
   pair(sender: Sender, pair: KvPair): void {
-    this.#ringOf(sender)?.kv(sender.source, pair);
+    const ring = this.#ringOf(sender);
+    if (ring !== undefined) finish(ring.kv(sender.source, pair));
   }
 
   /** The members of one label's ring, or of all. */

@@ -23,6 +23,7 @@ import {
   type StreamHeader,
 } from '../../core/protocol/stream-header.ts';
 import { createStreamReader, type StreamReader } from '../../core/protocol/stream-message.ts';
+import { finish } from '../../core/protocol/work.ts';
 import type {
   CapturedConnection,
   CapturedEndpoint,
@@ -267,10 +268,10 @@ class StreamSide {
 
   #read(bytes: Uint8Array): void {
     this.#shield ??= createStreamShield();
-    const shield = this.#shield.push(bytes);
+    const shield = finish(this.#shield.push(bytes));
     if (shield.state === 'exploit') this.exploit ??= shield.reason;
     this.#reader ??= this.#createReader();
-    const { state, failure } = this.#reader.push(bytes);
+    const { state, failure } = finish(this.#reader.push(bytes));
     this.failure = failure;
     this.#isOver = state === 'done' || state === 'failed';
   }

@@ -12,9 +12,10 @@ import { createQuarantine, type QuarantineRules, type QuarantineSet } from '../.
 import { createStreamInspection, inspectPacket, type OpenFrame, STREAM_BUDGET } from '../../core/gossip/read-gossip.ts';
 import { apartText, createSeals, type Seals } from '../../core/gossip/seals.ts';
 import { createGossipView, type GossipView } from '../../core/gossip/view.ts';
-import { looksEncrypted, openSealedPacket, openSealedStream } from '../../core/protocol/encryption.ts';
+import { looksEncrypted, openSealedPacketInSteps, openSealedStreamInSteps } from '../../core/protocol/encryption.ts';
 import { MESSAGE_TYPE } from '../../core/protocol/message-type.ts';
 import { describeNotGossip } from '../../core/protocol/not-gossip.ts';
+import type { Work } from '../../core/protocol/work.ts';
 import type { FenceConfig, TransparentMode } from '../../inputs/config/resolve.ts';
 import type { GossipKeys } from '../../inputs/config/secrets/keys.ts';
 import { noteSealOfMember } from '../../proxy/app.ts';
@@ -230,10 +231,10 @@ const KEYS_MATCH: Fault = {
 function decrypterOf(keys: GossipKeys, fit: KeyFit, options: InspectionOptions): OpenFrame | undefined {
   const first = keys.keyring();
   if (first === undefined) return undefined;
-  return (source, sealed) => {
-    const open = source.kind === 'packet' ? openSealedPacket : openSealedStream;
+  return function* (source, sealed) {
+    const open = source.kind === 'packet' ? openSealedPacketInSteps : openSealedStreamInSteps;
     const keyring = keys.keyring() ?? first;
-    const opened = open(keyring, sealed, sealLabelOf(source, options));
+    const opened = yield* open(keyring, sealed, sealLabelOf(source, options));
     if (opened.ok && !isFromPeer(source)) {
       // The fence encrypts its own pings with the key that the app uses, but a new keyring does not know which key that
       // is and defaults to the first. This frame came from the app, so record the key that decrypted it.
@@ -302,20 +303,16 @@ function createInspector(
   const isUndelivered = (source: FrameSource) =>
     source.direction === 'inbound' && !source.answer && isOwnGossip(source) && hasNoListener();
   return {
-    packet(source, bytes) {
+    *packet(source, bytes) {
       if (isUndelivered(source)) return;
       seals.packet(source, bytes);
-      onExcerpt(source, inspectPacket(gossip, treated(source, looksEncrypted(bytes)), bytes, open).excerpt);
+      const { excerpt } = yield* inspectPacket(gossip, treated(source, looksEncrypted(bytes)), bytes, open);
+      onExcerpt(source, excerpt);
     },
     stream(source) {
-      if (isUndelivered(source)) return { push: () => false, end() {} };
-      if (source.labelState === 'malformed' || source.labelState === 'opaque') {
-        const push = (head: Uint8Array): boolean => {
-          onExcerpt(source, () => describeNotGossip(head));
-          return false;
-        };
-        return { push, end() {} };
-      }
+      if (isUndelivered(source)) return headInspector(() => undefined);
+      if (source.labelState === 'malformed' || source.labelState === 'opaque')
+        return headInspector((head) => onExcerpt(source, () => describeNotGossip(head)));
       let inspection: ReturnType<typeof createStreamInspection> | undefined;
       const begun = (firstByte?: number) =>
         (inspection ??= createStreamInspection(
@@ -327,12 +324,29 @@ function createInspector(
       const seal = seals.stream(source);
       let wanted = { ring: true, seal: true };
       return {
-        push(chunk, atMs) {
-          wanted = { ring: wanted.ring && begun(chunk[0]).push(chunk, atMs), seal: wanted.seal && seal.push(chunk) };
+        *push(chunk, atMs) {
+          wanted = {
+            ring: wanted.ring && (yield* begun(chunk[0]).push(chunk, atMs)),
+            seal: wanted.seal && seal.push(chunk),
+          };
           return wanted.ring || wanted.seal;
         },
-        end: (complete) => onExcerpt(source, begun().end(complete).excerpt),
+        *end(complete) {
+          onExcerpt(source, (yield* begun().end(complete)).excerpt);
+        },
       };
     },
+  };
+}
+
+/** Reads only the first bytes of a stream. */
+function headInspector(onHead: (head: Uint8Array) => void): ReturnType<Inspector['stream']> {
+  return {
+    *push(head): Work<boolean> {
+      onHead(head);
+      yield head.length;
+      return false;
+    },
+    *end(): Work {},
   };
 }

@@ -6,12 +6,21 @@
 import type { Clock } from '../../base/process/clock.ts';
 import type { LabelMode } from '../../core/policy/stage.ts';
 import { ByteQueue } from '../../core/protocol/codec/byte-queue.ts';
-import { createKvReader, decodeRingDesc, type KeyedInstance, RING_CODEC } from '../../core/protocol/dskit-ring.ts';
-import { openSealedStream } from '../../core/protocol/encryption.ts';
+import {
+  createKvReader,
+  decodeRingDesc,
+  type KeyedInstance,
+  type KvPair,
+  RING_CODEC,
+} from '../../core/protocol/dskit-ring.ts';
+import { openSealedStreamInSteps } from '../../core/protocol/encryption.ts';
 import { MESSAGE_TYPE } from '../../core/protocol/message-type.ts';
 import { encodePushPull, type PushPullNode } from '../../core/protocol/messages.ts';
 import { createStreamReader } from '../../core/protocol/stream-message.ts';
+import type { Work } from '../../core/protocol/work.ts';
 import type { Endpoint, PathLimits } from '../../proxy/contract.ts';
+import { NODE_TIMERS } from '../../proxy/timers.ts';
+import { WorkSequence } from '../../proxy/work-queue.ts';
 import { type MemberStreamOptions, type Seal, sendToMember, streamBytes } from './member-stream.ts';
 
 /** The timeout for a push/pull. It equals memberlist's TCPTimeout. */
@@ -56,18 +65,31 @@ export function pushPull(
   return new Promise((resolve) => {
     const socket = sendToMember(options, member, streamBytes(request, label, labelMode, seal));
     const read = createAnswerReader(options);
+    const reading = new WorkSequence(NODE_TIMERS);
     const settle = (answer: PushPullAnswer) => {
       cancel();
+      reading.cancel();
       socket.destroy();
       resolve(answer);
     };
     const fail = () => settle({ outcome: 'failed' });
     const cancel = clock.after(PUSH_PULL_MS, fail);
+    let hasEnded = false;
     socket.on('data', (chunk: Buffer) => {
-      const answer = read(chunk);
-      if (answer !== undefined) settle(answer);
+      reading.add(read(chunk), (answer) => {
+        if (answer !== undefined) settle(answer);
+        else if (reading.isBusy()) return;
+        else if (hasEnded) fail();
+        else socket.resume();
+      });
+      if (reading.isBusy()) socket.pause();
     });
-    for (const event of ['end', 'error', 'close']) socket.on(event, fail);
+    for (const event of ['end', 'error', 'close']) {
+      socket.on(event, () => {
+        hasEnded = true;
+        if (!reading.isBusy()) fail();
+      });
+    }
   });
 }
 
@@ -76,7 +98,7 @@ export function pushPull(
  * member merges the entries that we sent only after it has sent its whole response. So the function always reads the
  * response to its end, even if the user state is not needed.
  */
-function createAnswerReader(options: PushPullOptions): (chunk: Buffer) => PushPullAnswer | undefined {
+function createAnswerReader(options: PushPullOptions): (chunk: Buffer) => Work<PushPullAnswer | undefined> {
   const { label, seal, limits, transport, readsInstances } = options;
   const instances = readsInstances ? createInstanceReader() : undefined;
   let rows: PushPullNode[] | undefined;
@@ -91,40 +113,41 @@ function createAnswerReader(options: PushPullOptions): (chunk: Buffer) => PushPu
     },
     { nodes: ROWS_MAX, userBytes: limits.userStateBytes, expandedBytes: limits.decompressedBytes },
   );
-  const readPlain = (bytes: Uint8Array): PushPullAnswer | undefined => {
-    const { state } = reader.push(bytes);
+  function* readPlain(bytes: Uint8Array): Work<PushPullAnswer | undefined> {
+    const { state } = yield* reader.push(bytes);
     if (state !== 'done' && state !== 'failed') return undefined;
-    return state === 'done' && rows !== undefined
-      ? { outcome: 'table', rows, instances: instances?.end() }
-      : { outcome: 'failed' };
-  };
+    if (state === 'failed' || rows === undefined) return { outcome: 'failed' };
+    return { outcome: 'table', rows, instances: instances && (yield* instances.end()) };
+  }
   const encrypted = new ByteQueue();
   let isEncrypted: boolean | undefined;
-  return (chunk) => {
+  return function* (chunk) {
     isEncrypted ??= chunk[0] === MESSAGE_TYPE.encrypt;
-    if (!isEncrypted) return readPlain(chunk);
+    if (!isEncrypted) return yield* readPlain(chunk);
     if (seal === undefined) return { outcome: 'encrypted' };
     encrypted.append(chunk);
-    const opened = openSealedStream(seal.keyring, encrypted.view(), label);
-    if (opened.ok) return readPlain(opened.value.plain) ?? { outcome: 'failed' };
+    const opened = yield* openSealedStreamInSteps(seal.keyring, encrypted.view(), label);
+    if (opened.ok) return (yield* readPlain(opened.value.plain)) ?? { outcome: 'failed' };
     return opened.reason === 'truncated' ? undefined : { outcome: opened.reason === 'no_key' ? 'encrypted' : 'failed' };
   };
 }
 
 /** Parses dskit's user state. `end` returns undefined if any hash ring is unreadable or too large. */
-function createInstanceReader(): { push(piece: Uint8Array): void; end(): KeyedInstance[] | undefined } {
-  let all: KeyedInstance[] | undefined = [];
-  const pairs = createKvReader(({ key, codec, value }) => {
-    if (codec !== RING_CODEC || value.length === 0 || all === undefined) return;
-    const read = decodeRingDesc(codec, value);
-    if (!read.ok || all.length + read.value.length > ROWS_MAX) all = undefined;
-    else for (const instance of read.value) all.push({ ...instance, key });
-  });
+function createInstanceReader(): { push(piece: Uint8Array): void; end(): Work<KeyedInstance[] | undefined> } {
+  const rings: KvPair[] = [];
+  const pairs = createKvReader((pair) => pair.codec === RING_CODEC && pair.value.length > 0 && rings.push(pair));
   return {
     push: pairs.push,
-    end() {
+    *end() {
       const { oversize, failure } = pairs.end();
-      return oversize === 0 && failure === undefined ? all : undefined;
+      if (oversize > 0 || failure !== undefined) return undefined;
+      const all: KeyedInstance[] = [];
+      for (const { key, codec, value } of rings) {
+        const read = yield* decodeRingDesc(codec, value);
+        if (!read.ok || all.length + read.value.length > ROWS_MAX) return undefined;
+        for (const instance of read.value) all.push({ ...instance, key });
+      }
+      return all;
     },
   };
 }

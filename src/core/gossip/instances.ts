@@ -2,6 +2,7 @@
  * Tracks dskit's state in gossip: the keys of its KV store, and the instances in its hash rings. The tables have size
  * limits and keep the newest entries.
  */
+
 import type { Identity, Outside } from '../policy/admission.ts';
 import { PARTITION_RING_CODEC } from '../protocol/dskit-partitions.ts';
 import {
@@ -11,6 +12,8 @@ import {
   RING_CODEC,
   type RingInstance,
 } from '../protocol/dskit-ring.ts';
+import { MESSAGE_COST } from '../protocol/packet.ts';
+import type { Work } from '../protocol/work.ts';
 import { BoundedTable } from './bounded.ts';
 import { DuplicateIds } from './duplicate-ids.ts';
 import { hostOf, NAME_MAX_CHARS } from './gossip.ts';
@@ -134,7 +137,7 @@ export class Instances {
   }
 
   /** Records a KV pair from the gossip of our own ring. */
-  note(pair: KvPair, atMs: number, warmingUp: boolean, view: PairView): void {
+  *note(pair: KvPair, atMs: number, warmingUp: boolean, view: PairView): Work {
     if (pair.key.length > NAME_MAX_CHARS || pair.codec.length > NAME_MAX_CHARS) {
       this.#tooLong++;
       return;
@@ -142,9 +145,9 @@ export class Instances {
     const { key, codec, deleted, value } = pair;
     const known = this.#keys.get(key);
     const firstSeenMs = known?.firstSeenMs ?? atMs;
-    const read = codec === RING_CODEC && value.length > 0 ? decodeRingDesc(codec, value) : undefined;
+    const read = codec === RING_CODEC && value.length > 0 ? yield* decodeRingDesc(codec, value) : undefined;
     const isRead =
-      codec === PARTITION_RING_CODEC ? this.partitionRings.note(pair, atMs, view.kind) : read?.ok !== false;
+      codec === PARTITION_RING_CODEC ? yield* this.partitionRings.note(pair, atMs, view.kind) : read?.ok !== false;
     const unreadable = (known?.unreadable ?? 0) + (isRead ? 0 : 1);
     const row = { key, codec, bytes: value.length, deleted, firstSeenMs, lastSeenMs: atMs, unreadable };
     this.#keys.put(key, row, false);
@@ -152,6 +155,7 @@ export class Instances {
     const isNewKey = atMs - firstSeenMs <= JUST_NAMED_MS;
     for (const instance of read.value) {
       if (!view.strips(instance)) this.#instance(key, instance, atMs, { atStart: warmingUp, isNewKey });
+      yield MESSAGE_COST;
     }
     if (view.kind !== 'whole_of_app') return;
     for (const instance of this.#instances.values()) {

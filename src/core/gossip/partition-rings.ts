@@ -2,6 +2,7 @@
  * Tracks our app's view of dskit's partition rings. Values are merged as in dskit's `PartitionRingDesc.Merge`. The
  * tables have size limits.
  */
+
 import {
   decodePartitionRing,
   type Partition,
@@ -10,6 +11,7 @@ import {
 } from '../protocol/dskit-partitions.ts';
 import type { KvPair } from '../protocol/dskit-ring.ts';
 import type { CodecReason } from '../protocol/reason.ts';
+import type { Work } from '../protocol/work.ts';
 import { BoundedTable } from './bounded.ts';
 import { NAME_MAX_CHARS } from './gossip.ts';
 
@@ -133,13 +135,13 @@ export class PartitionRings {
    * Records a key-value pair from our own ring's gossip. The pair's codec must be PARTITION_RING_CODEC. Returns false
    * if the value could not be read.
    */
-  note({ key, value, deleted }: KvPair, atMs: number, kind: ValueKind): boolean {
+  *note({ key, value, deleted }: KvPair, atMs: number, kind: ValueKind): Work<boolean> {
     if (deleted) this.#rings.delete(key);
     if (deleted || value.length === 0) return true;
+    const read = yield* decodePartitionRing(value);
     const ring = this.#rings.get(key) ?? emptyRing(key, atMs);
     ring.lastSeenMs = atMs;
     this.#rings.put(key, ring, false);
-    const read = decodePartitionRing(value);
     if (!read.ok) {
       ring.unread = { atMs, reason: read.reason };
       return false;

@@ -7,10 +7,11 @@
  * isSkipped and createStreamInterest to find out which bytes inspection does not need. All of this code is pure and
  * never throws.
  */
+
 import { formatEndpoint } from '../protocol/address.ts';
 import { ByteQueue } from '../protocol/codec/byte-queue.ts';
 import { escapeText } from '../protocol/codec/text.ts';
-import { createKvReader, decodeKvPair, type KvReader } from '../protocol/dskit-ring.ts';
+import { createKvReader, decodeKvPair, type KvPair, type KvReader } from '../protocol/dskit-ring.ts';
 import {
   looksEncrypted,
   type OpenedFrame,
@@ -22,7 +23,7 @@ import { DSKIT_PACKET_MAX_BYTES, SEALED_STREAM_MAX_BYTES } from '../protocol/lim
 import { MESSAGE_TYPE } from '../protocol/message-type.ts';
 import { isFencePing, type Message, NODE_STATE, type PushPullNode } from '../protocol/messages.ts';
 import { describeNotGossip } from '../protocol/not-gossip.ts';
-import { decodePacket } from '../protocol/packet.ts';
+import { decodePacketInSteps, MESSAGE_COST } from '../protocol/packet.ts';
 import { type CodecFailure, failed, type Parsed } from '../protocol/reason.ts';
 import {
   createStreamReader,
@@ -30,6 +31,7 @@ import {
   type StreamReader,
   type StreamVisitor,
 } from '../protocol/stream-message.ts';
+import { finish, type Work } from '../protocol/work.ts';
 import type { AppTableReader } from './advertised-port.ts';
 import { addressText, type FrameSource, isFromPeer } from './gossip.ts';
 import type { GossipView, ReadTable } from './view.ts';
@@ -44,17 +46,18 @@ interface Inspected {
 }
 
 /** Decrypts an encrypted packet or stream message with the gossip keys. */
-export type OpenFrame = (source: FrameSource, sealed: Uint8Array) => Parsed<OpenedFrame>;
+export type OpenFrame = (source: FrameSource, sealed: Uint8Array) => Work<Parsed<OpenedFrame>>;
 
 /** Reads a packet. `bytes` is the payload after the label. A packet longer than `maxBytes` is not read. */
-export function inspectPacket(
+export function* inspectPacket(
   gossip: GossipView,
   source: FrameSource,
   bytes: Uint8Array,
   open: OpenFrame | undefined,
   maxBytes = DSKIT_PACKET_MAX_BYTES,
-): Inspected {
-  const opened = looksEncrypted(bytes) ? (open?.(source, bytes) ?? failed('no_key', 0)) : undefined;
+): Work<Inspected> {
+  let opened: Parsed<OpenedFrame> | undefined;
+  if (looksEncrypted(bytes)) opened = open === undefined ? failed('no_key', 0) : yield* open(source, bytes);
   const form = opened?.ok === true ? opened.value.form : undefined;
   const plain = opened?.ok === true ? opened.value.plain : bytes;
   // A fence also sends pings of its own. Those pings do not show whether the sender's app uses cluster labels, or how
@@ -62,11 +65,14 @@ export function inspectPacket(
   if (!isFencePing(plain)) gossip.frame(source, form);
   if (bytes.length > maxBytes) return unread(failed('expanded_limit', maxBytes), bytes);
   if (opened?.ok === false) return unread(opened, bytes);
-  const { messages, failures } = decodePacket(plain);
+  const { messages, failures } = yield* decodePacketInSteps(plain);
   const keys: (string | undefined)[] = [];
   for (const message of messages) {
     gossip.message(source, message);
-    keys.push(readPair(gossip, source, message));
+    const pair = message.type === 'user' && readsUserMessages(source) ? decodeKvPair(message.data) : undefined;
+    if (pair?.ok) yield* gossip.kv(source, pair.value);
+    keys.push(pair?.ok ? pair.value.key : undefined);
+    yield MESSAGE_COST;
   }
   return { messages: messages.length, failures, excerpt: () => excerptOf(plain, messages, keys) };
 }
@@ -82,18 +88,6 @@ function excerptOf(plain: Uint8Array, messages: readonly Message[], keys: readon
   }
   if (messages.length === 0) excerpt.add(() => describeNotGossip(plain));
   return excerpt.toString();
-}
-
-/**
- * Passes the message's dskit KV pair to the gossip view, and returns the pair's key. Returns undefined if the message
- * has no pair.
- */
-function readPair(gossip: GossipView, source: FrameSource, message: Message): string | undefined {
-  if (message.type !== 'user' || !readsUserMessages(source)) return undefined;
-  const pair = decodeKvPair(message.data);
-  if (!pair.ok) return undefined;
-  gossip.kv(source, pair.value);
-  return pair.value.key;
 }
 
 function unread(failure: CodecFailure, bytes: Uint8Array): Inspected {
@@ -254,6 +248,8 @@ class StreamInspection {
   #over = false;
   #messages = 0;
   #kv: KvReader | undefined;
+  /** The pairs that have been read, but not recorded yet. */
+  readonly #pairs: KvPair[] = [];
   /** The bytes received so far of a user message that will be decoded. */
   #user: ByteQueue | undefined;
 
@@ -270,7 +266,7 @@ class StreamInspection {
    * Reads the next bytes after the label, without keeping a reference to them. `atMs` is when they were forwarded, and
    * defaults to the start of the stream. Returns false once no more bytes are needed.
    */
-  push(chunk: Uint8Array, atMs = this.#source.atMs): boolean {
+  *push(chunk: Uint8Array, atMs = this.#source.atMs): Work<boolean> {
     if (this.#over || chunk.length === 0) return !this.#over;
     if (atMs > this.#source.atMs) this.#source = { ...this.#source, atMs };
     this.#bytes += chunk.length;
@@ -280,14 +276,16 @@ class StreamInspection {
       if (chunk[0] === MESSAGE_TYPE.encrypt) this.#sealed = new ByteQueue();
       else this.#noteFrame(chunk, undefined);
     }
-    if (this.#sealed === undefined) this.#read(chunk);
-    else this.#collect(this.#sealed, chunk);
+    if (this.#sealed === undefined) yield* this.#read(chunk);
+    else yield* this.#collect(this.#sealed, chunk);
+    yield* this.#recordPairs();
     return !this.#over;
   }
 
   /** Call this once. `complete` is false if the stream was truncated. */
-  end(complete: boolean): Inspected {
+  *end(complete: boolean): Work<Inspected> {
     if (!this.#over && this.#sealed === undefined && this.#started) this.#endReader(complete);
+    yield* this.#recordPairs();
     if (!this.#over && this.#sealed !== undefined && complete) {
       const needs = sealedStreamBytes(this.#sealed.view()) ?? SEALED_STREAM_HEADER_BYTES;
       this.#fail(failed('truncated', needs));
@@ -299,23 +297,30 @@ class StreamInspection {
     return { messages: this.#messages, failures: this.#failures, excerpt: () => this.#excerpt.toString() };
   }
 
-  #read(bytes: Uint8Array): void {
-    const { state, failure } = this.#reader.push(bytes);
+  *#recordPairs(): Work {
+    for (const pair of this.#pairs.splice(0)) {
+      yield* this.#gossip.kv(this.#source, pair);
+      yield MESSAGE_COST;
+    }
+  }
+
+  *#read(bytes: Uint8Array): Work {
+    const { state, failure } = yield* this.#reader.push(bytes);
     if (failure !== undefined) this.#fail(failure);
     const wantsUser = this.#kv !== undefined || this.#user !== undefined;
     if (isRead(state, wantsUser)) this.#finish(true);
   }
 
-  #collect(sealed: ByteQueue, chunk: Uint8Array): void {
+  *#collect(sealed: ByteQueue, chunk: Uint8Array): Work {
     sealed.append(chunk);
     const size = sealedStreamBytes(sealed.view());
     if (size === undefined) return;
-    if (size > this.#budget.sealedBytes + SEALED_STREAM_HEADER_BYTES) this.#open(failed('sealed_limit', 1));
-    else if (this.#openFrame === undefined) this.#open(failed('no_key', 0));
-    else if (sealed.length >= size) this.#open(this.#openFrame(this.#source, sealed.view()));
+    if (size > this.#budget.sealedBytes + SEALED_STREAM_HEADER_BYTES) yield* this.#open(failed('sealed_limit', 1));
+    else if (this.#openFrame === undefined) yield* this.#open(failed('no_key', 0));
+    else if (sealed.length >= size) yield* this.#open(yield* this.#openFrame(this.#source, sealed.view()));
   }
 
-  #open(opened: Parsed<OpenedFrame>): void {
+  *#open(opened: Parsed<OpenedFrame>): Work {
     if (opened.ok) this.#noteFrame(opened.value.plain, opened.value.form);
     else {
       this.#gossip.frame(this.#source, undefined);
@@ -324,7 +329,7 @@ class StreamInspection {
       return;
     }
     this.#sealed = undefined;
-    this.#read(opened.value.plain);
+    yield* this.#read(opened.value.plain);
     if (!this.#over) this.#endReader(true);
   }
 
@@ -351,7 +356,7 @@ class StreamInspection {
     const pair = decodeKvPair(this.#user.view());
     this.#user = undefined;
     if (!pair.ok) return;
-    this.#gossip.kv(this.#source, pair.value);
+    this.#pairs.push(pair.value);
     this.#excerpt.add(() => describeKey(pair.value.key));
   }
 
@@ -375,7 +380,7 @@ class StreamInspection {
         gossip.pushPull(this.#source, { ...header, compressedBytes });
         table = { header, names: [], listsPeer: false, left: header.nodes };
         this.#excerpt.add(() => `push/pull${header.join ? ' join' : ''} ${header.nodes} members`);
-        if (this.#isDskit) this.#kv = createKvReader((pair) => gossip.kv(this.#source, pair));
+        if (this.#isDskit) this.#kv = createKvReader((pair) => this.#pairs.push(pair));
       },
       node: (row) => {
         this.#messages++;
@@ -469,8 +474,8 @@ class StreamInterest {
   }
 
   /**
-   * Consumes the next bytes after the label. Returns false once inspection needs no more bytes. If the message is
-   * compressed, inspection needs all bytes until the stream ends.
+   * Consumes the next bytes after the label, at most one read. Returns false once inspection needs no more bytes. If
+   * the message is compressed, inspection needs all bytes until the stream ends.
    */
   push(chunk: Uint8Array): boolean {
     if (this.#over || chunk.length === 0) return !this.#over;
@@ -478,7 +483,7 @@ class StreamInterest {
     this.#bytes += chunk.length;
     if (this.#isCompressed) return true;
     if (this.#sealed === undefined) {
-      const { state } = this.#reader.push(chunk);
+      const { state } = finish(this.#reader.push(chunk));
       this.#over = isRead(state, this.#wantsUser);
     } else {
       this.#sealed.append(chunk.subarray(0, SEALED_STREAM_HEADER_BYTES - this.#sealed.length));

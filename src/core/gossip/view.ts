@@ -7,6 +7,7 @@ import { createIdentity, type IdentityRules } from '../policy/admission.ts';
 import type { KeyedInstance, KvPair } from '../protocol/dskit-ring.ts';
 import type { SealForm } from '../protocol/encryption.ts';
 import { type Message, NODE_STATE, type PushPullNode } from '../protocol/messages.ts';
+import type { Work } from '../protocol/work.ts';
 import { type AddressRules, trackAddressRules } from './address-rules.ts';
 import { AdvertisedPort } from './advertised-port.ts';
 import { type AppLabel, appLabelAfter } from './app-label.ts';
@@ -433,12 +434,12 @@ export class GossipView {
     }
   }
 
-  kv(source: FrameSource, pair: KvPair): void {
+  *kv(source: FrameSource, pair: KvPair): Work {
     if (!isOwnGossip(source)) return;
     const byPeer = isFromPeer(source);
     const set = byPeer ? this.quarantineSet(source.atMs) : undefined;
     const wholeKind = byPeer ? 'whole_of_peer' : 'whole_of_app';
-    this.#instances.note(pair, source.atMs, this.#merge.warmingUp(source.atMs), {
+    yield* this.#instances.note(pair, source.atMs, this.#merge.warmingUp(source.atMs), {
       // Instances that quarantine strips from a peer's frame never reach our app, so the view leaves them out too.
       strips: (instance) => {
         const { id: name, address, state } = instance;

@@ -6,9 +6,9 @@
  * scans a stream as it arrives. The responses on streams that the app dialled are scanned too. A push/pull is buffered
  * only until its header and member rows have been read. A compressed push/pull is buffered in full.
  */
+
 import { ADDRESS_BYTES } from '../protocol/address.ts';
-import { COMPRESS_ALGORITHM } from '../protocol/codec/compression.ts';
-import { decodeLzw } from '../protocol/codec/lzw.ts';
+import { COMPRESS_ALGORITHM, decompress } from '../protocol/codec/compression.ts';
 import type { Schema } from '../protocol/codec/msgpack.ts';
 import {
   bytesLength,
@@ -20,7 +20,6 @@ import {
   scanPlan,
   scanStruct,
 } from '../protocol/codec/msgpack-scan.ts';
-import { decodeSnappy } from '../protocol/codec/snappy.ts';
 import {
   DATAGRAM_EXPANDED_MAX_BYTES,
   DECOMPRESSED_MAX_BYTES,
@@ -31,10 +30,11 @@ import {
 } from '../protocol/limits.ts';
 import { MESSAGE_TYPE } from '../protocol/message-type.ts';
 import { COMPRESS, MESSAGE_SCHEMAS, PUSH_PULL_NODE } from '../protocol/messages.ts';
-import { removeCrc } from '../protocol/packet.ts';
+import { MESSAGE_COST, removeCrc } from '../protocol/packet.ts';
 import type { CodecReason } from '../protocol/reason.ts';
 import { eludesDecoder } from '../protocol/spelling.ts';
 import { createStreamReader, type StreamProgress, type StreamVisitor } from '../protocol/stream-message.ts';
+import { finish, type Work } from '../protocol/work.ts';
 import type { ShieldReason } from './reason.ts';
 
 /**
@@ -46,6 +46,13 @@ export type MayReach = (address: Uint8Array, port: number) => boolean;
 
 const CRC_HEADER_BYTES = 5;
 
+/** The content of a compress message. `depth` counts the layers around it. */
+interface CompressedLayer {
+  readonly buf: Uint8Array;
+  readonly algorithm: 0 | 1;
+  readonly depth: number;
+}
+
 /** The state that is kept while one packet is scanned. Some fields describe only the current message. */
 interface Scan {
   /**
@@ -56,6 +63,8 @@ interface Scan {
   datagram: boolean;
   expandedLeft: number;
   visitsLeft: number;
+  /** The compressed layers that were found, but not scanned yet. */
+  layers: CompressedLayer[] | undefined;
   exploit: ShieldReason | undefined;
   /** Says which check to apply to each field of the current message. Each entry is one of the constants in WATCH. */
   watches: Uint8Array;
@@ -77,14 +86,15 @@ interface Scan {
 }
 
 /**
- * Scans are synchronous and never overlap, so they all reuse this object. That avoids an allocation for every inbound
- * packet.
+ * Scans that run at once never overlap, so they all reuse this object. That avoids an allocation for every inbound
+ * datagram.
  */
 const SCANNING: Scan = {
   mayReach: undefined,
   datagram: true,
   expandedLeft: 0,
   visitsLeft: 0,
+  layers: undefined,
   exploit: undefined,
   watches: new Uint8Array(0),
   versions: false,
@@ -118,17 +128,65 @@ export function exploitInPacket(
   at = 0,
   end = bytes.length,
 ): ShieldReason | undefined {
+  let exploit = scanUncompressed(bytes, mayReach, datagram, at, end, SCANNING);
+  if (SCANNING.layers !== undefined) exploit ??= finish(scanLayers(SCANNING));
+  SCANNING.layers = undefined;
+  return unlessDamaged(exploit, bytes, at, end);
+}
+
+/** Like exploitInPacket, for a packet that came over TCP, and may be large. */
+export function* exploitInLargePacket(bytes: Uint8Array, mayReach: MayReach): Work<ShieldReason | undefined> {
+  const scan = { ...SCANNING };
+  const exploit = scanUncompressed(bytes, mayReach, false, 0, bytes.length, scan) ?? (yield* scanLayers(scan));
+  return unlessDamaged(exploit, bytes, 0, bytes.length);
+}
+
+/** Scans the messages outside of compressed layers. The work depends on their number, not on their size. */
+function scanUncompressed(
+  bytes: Uint8Array,
+  mayReach: MayReach,
+  datagram: boolean,
+  at: number,
+  end: number,
+  scan: Scan,
+): ShieldReason | undefined {
   if (at === end) return datagram ? undefined : 'shield_empty_message';
-  const scan = SCANNING;
   scan.mayReach = mayReach;
   scan.datagram = datagram;
   scan.expandedLeft = datagram ? DATAGRAM_EXPANDED_MAX_BYTES : PACKET_EXPANDED_MAX_BYTES;
   scan.visitsLeft = PACKET_MESSAGES_MAX;
   const summed = bytes[at] === MESSAGE_TYPE.hasCrc && end - at >= CRC_HEADER_BYTES;
-  const exploit = visit(bytes, summed ? at + CRC_HEADER_BYTES : at, end, 0, scan);
-  // memberlist drops a packet with a wrong checksum without reading it, so such a packet is harmless. Computing the
-  // checksum takes time, so check it only after finding an exploit.
-  return exploit !== undefined && summed && !removeCrc(bytes.subarray(at, end)).ok ? undefined : exploit;
+  return visit(bytes, summed ? at + CRC_HEADER_BYTES : at, end, 0, scan);
+}
+
+/** Decompresses and scans the layers that were found, and then those inside each. */
+function* scanLayers(scan: Scan): Work<ShieldReason | undefined> {
+  for (const { buf, algorithm, depth } of scan.layers ?? []) {
+    const inner = yield* decompress(buf, algorithm, scan.expandedLeft);
+    if (!inner.ok && inner.reason === 'expanded_limit') return 'shield_bomb';
+    // A failed decompression can cost as much CPU as a successful one, and a packet may hold thousands of compressed
+    // messages. So each failure halves the packet's remaining budget of decompressed bytes.
+    scan.expandedLeft = inner.ok ? scan.expandedLeft - inner.value.length : scan.expandedLeft >>> 1;
+    scan.layers = undefined;
+    let exploit = inner.ok ? visit(inner.value, 0, inner.value.length, depth + 1, scan) : undefined;
+    if (scan.layers !== undefined) exploit ??= yield* scanLayers(scan);
+    if (exploit !== undefined) return exploit;
+    yield MESSAGE_COST;
+  }
+  return undefined;
+}
+
+/**
+ * memberlist drops a packet with a wrong checksum without reading it, so such a packet is harmless. Computing the
+ * checksum takes time, so it is checked only after an exploit was found.
+ */
+function unlessDamaged(
+  exploit: ShieldReason | undefined,
+  bytes: Uint8Array,
+  at: number,
+  end: number,
+): ShieldReason | undefined {
+  return exploit !== undefined && removeCrc(bytes.subarray(at, end)).ok ? exploit : undefined;
 }
 
 function visit(bytes: Uint8Array, at: number, end: number, depth: number, scan: Scan): ShieldReason | undefined {
@@ -213,18 +271,11 @@ function visitCompress(
   const code = scanStruct(bytes, at, end, COMPRESS_PLAN, visitCompressField, scan);
   if (code < 0) return code === STOP ? scan.exploit : exploitInScan(code);
   if (eludesDecoder(bytes, at, code, COMPRESS)) return 'shield_disguised';
-  const { algorithm, expandedLeft } = scan;
+  const { algorithm } = scan;
   if (algorithm !== COMPRESS_ALGORITHM.lzw && algorithm !== COMPRESS_ALGORITHM.snappy) return undefined;
-  const buf = bytes.subarray(scan.bufAt, scan.bufEnd);
-  const inner = algorithm === COMPRESS_ALGORITHM.lzw ? decodeLzw(buf, expandedLeft) : decodeSnappy(buf, expandedLeft);
-  if (!inner.ok) {
-    // A failed decompression can cost as much CPU as a successful one, and a packet may hold thousands of compressed
-    // messages. So each failure halves the packet's remaining budget of decompressed bytes.
-    scan.expandedLeft = expandedLeft >>> 1;
-    return inner.reason === 'expanded_limit' ? 'shield_bomb' : undefined;
-  }
-  scan.expandedLeft -= inner.value.length;
-  return visit(inner.value, 0, inner.value.length, depth + 1, scan);
+  scan.layers ??= [];
+  scan.layers.push({ buf: bytes.subarray(scan.bufAt, scan.bufEnd), algorithm, depth });
+  return undefined;
 }
 
 /**
@@ -391,7 +442,7 @@ export interface StreamShieldState {
  * cannot be harmful. User states and user messages need no scan, because their lengths are known.
  */
 export interface StreamShield {
-  push(chunk: Uint8Array): StreamShieldState;
+  push(chunk: Uint8Array): Work<StreamShieldState>;
   /** Signals the end of the input. A message does not count as an exploit merely because it is truncated. */
   end(): StreamShieldState;
   /**
@@ -467,7 +518,9 @@ export function createStreamShield(limits: StreamShieldLimits = DEFAULT_STREAM_S
     return verdict;
   };
   return {
-    push: (chunk) => (verdict === HOLD ? judge(reader.push(chunk), false) : verdict),
+    *push(chunk) {
+      return verdict === HOLD ? judge(yield* reader.push(chunk), false) : verdict;
+    },
     end: () => (verdict === HOLD ? judge(reader.end(), true) : verdict),
     announcedBytes: () => announced,
   };

@@ -7,6 +7,7 @@ import { ProtoReader } from './codec/protobuf.ts';
 import { decodeSnappy } from './codec/snappy.ts';
 import { RING_DESC_MAX_BYTES, RING_ENTRIES_MAX } from './limits.ts';
 import { failed, type Parsed } from './reason.ts';
+import type { Work } from './work.ts';
 
 /**
  * The codec name for a KV pair that holds a partition ring. The value is a Snappy-compressed protobuf
@@ -53,14 +54,18 @@ export interface PartitionRingDesc {
  * Decodes the value of a key with PARTITION_RING_CODEC. Accepts at most RING_ENTRIES_MAX partitions and owners
  * together. Never throws.
  */
-export function decodePartitionRing(value: Uint8Array, maxBytes = RING_DESC_MAX_BYTES): Parsed<PartitionRingDesc> {
-  const desc = decodeSnappy(value, maxBytes);
+export function* decodePartitionRing(
+  value: Uint8Array,
+  maxBytes = RING_DESC_MAX_BYTES,
+): Work<Parsed<PartitionRingDesc>> {
+  const desc = yield* decodeSnappy(value, maxBytes);
   if (!desc.ok) return desc;
   const reader = new ProtoReader(desc.value);
   // If a key is repeated, its last entry counts.
   const partitions = new Map<number, Partition>();
   const owners = new Map<string, PartitionOwner>();
-  while (reader.next()) {
+  for (let at = 0; reader.next(); at = reader.nextAt) {
+    yield reader.nextAt - at;
     if (reader.field === 1) {
       const partition = readPartition(reader);
       partitions.set(partition.id, partition);

@@ -5,10 +5,11 @@
  */
 
 import { ByteQueue } from './codec/byte-queue.ts';
-import { encodeProto, ProtoReader } from './codec/protobuf.ts';
+import { encodeProto, ProtoReader, protoParts } from './codec/protobuf.ts';
 import { decodeSnappy } from './codec/snappy.ts';
 import { KV_PAIR_MAX_BYTES, RING_DESC_MAX_BYTES, RING_ENTRIES_MAX } from './limits.ts';
 import { type CodecFailure, failed, type Parsed } from './reason.ts';
+import { join, type Work } from './work.ts';
 
 /** `KeyValuePair{1 key, 2 value, 3 codec, 4 deleted, 5 update_time_millis}`. */
 export interface KvPair {
@@ -43,14 +44,15 @@ export function decodeKvPair(bytes: Uint8Array): Parsed<KvPair> {
 }
 
 /** Encodes a pair as dskit does, into a new buffer. */
-export function encodeKvPair({ key, value, codec, deleted, updateTimeMs }: KvPair): Uint8Array {
-  return encodeProto([
+export function encodeKvPair({ key, value, codec, deleted, updateTimeMs }: KvPair): Work<Uint8Array> {
+  const parts = protoParts([
     [1, key],
     [2, value],
     [3, codec],
     [4, deleted],
     [5, updateTimeMs],
   ]);
+  return join(parts);
 }
 
 const LENGTH_BYTES = 4;
@@ -84,8 +86,7 @@ export interface KvReader {
 }
 
 /**
- * Calls `onPair` with each complete pair. The pair's `value` is valid only during that call. Pairs over `maxPairBytes`
- * are skipped and counted.
+ * Calls `onPair` with each complete pair, which it may keep. Pairs over `maxPairBytes` are skipped and counted.
  */
 export function createKvReader(onPair: (pair: KvPair) => void, maxPairBytes = KV_PAIR_MAX_BYTES): KvReader {
   /** The start of an incomplete pair. */
@@ -98,46 +99,38 @@ export function createKvReader(onPair: (pair: KvPair) => void, maxPairBytes = KV
   let oversize = 0;
   let failure: CodecFailure | undefined;
 
-  /** Reads the complete pairs at the start of `bytes`; returns how many bytes they take. */
-  const read = (bytes: Uint8Array): number => {
-    let from = 0;
-    const advance = (count: number): void => {
-      from += count;
-      done += count;
-    };
-    while (failure === undefined) {
-      const skipped = Math.min(skipLeft, bytes.length - from);
-      skipLeft -= skipped;
-      advance(skipped);
-      if (skipLeft > 0 || bytes.length - from < LENGTH_BYTES) break;
-      const pairBytes = LENGTH_BYTES + new DataView(bytes.buffer, bytes.byteOffset + from).getUint32(0);
-      if (pairBytes > LENGTH_BYTES + maxPairBytes) {
-        oversize++;
-        skipLeft = pairBytes;
-        continue;
-      }
-      if (bytes.length - from < pairBytes) break;
-      const pair = decodeKvPair(bytes.subarray(from + LENGTH_BYTES, from + pairBytes));
-      if (pair.ok) {
-        pairs++;
-        onPair(pair.value);
-        advance(pairBytes);
-      } else failure = failed(pair.reason, done + LENGTH_BYTES + pair.at);
+  /** Called when the length prefix or the pair in `held` is complete. */
+  const read = (bytes: Uint8Array): void => {
+    const missing = missingBytes(bytes);
+    if (missing > 0 && missing <= maxPairBytes) return;
+    held = new ByteQueue();
+    const pair = missing > 0 ? undefined : decodeKvPair(bytes.subarray(LENGTH_BYTES));
+    if (pair?.ok === false) failure = failed(pair.reason, done + LENGTH_BYTES + pair.at);
+    else if (pair === undefined) {
+      oversize++;
+      skipLeft = missing;
+    } else {
+      pairs++;
+      onPair(pair.value);
     }
-    return from;
+    done += bytes.length;
   };
 
   return {
     push(piece) {
       let rest = piece;
-      while (held.length > 0 && rest.length > 0 && failure === undefined) {
-        // Buffer only the bytes that complete the length prefix or the pair. The rest is read in place.
-        const next = rest.subarray(0, missingBytes(held.view()));
-        held.append(next);
+      while (rest.length > 0 && failure === undefined) {
+        const wanted = skipLeft > 0 ? skipLeft : missingBytes(held.view());
+        const next = rest.subarray(0, wanted);
         rest = rest.subarray(next.length);
-        if (read(held.view()) > 0) held = new ByteQueue();
+        if (skipLeft > 0) {
+          skipLeft -= next.length;
+          done += next.length;
+        } else {
+          held.append(next);
+          if (next.length === wanted) read(held.view());
+        }
       }
-      if (rest.length > 0 && failure === undefined) held.append(rest.subarray(read(rest)));
     },
     end() {
       const missing = held.length > 0 ? held.length + missingBytes(held.view()) : skipLeft;
@@ -189,18 +182,19 @@ export type KeyedInstance = RingInstance & { readonly key: string };
  * `type_unexpected` for any codec but RING_CODEC. The declared length is checked against `maxBytes` before
  * decompression. Never throws.
  */
-export function decodeRingDesc(
+export function* decodeRingDesc(
   codec: string,
   value: Uint8Array,
   maxBytes = RING_DESC_MAX_BYTES,
-): Parsed<RingInstance[]> {
+): Work<Parsed<RingInstance[]>> {
   if (codec !== RING_CODEC) return failed('type_unexpected', 0);
-  const desc = decodeSnappy(value, maxBytes);
+  const desc = yield* decodeSnappy(value, maxBytes);
   if (!desc.ok) return desc;
   const reader = new ProtoReader(desc.value);
   // If a key is repeated, its last entry wins.
   const instances = new Map<string, RingInstance>();
-  while (reader.next()) {
+  for (let at = 0; reader.next(); at = reader.nextAt) {
+    yield reader.nextAt - at;
     const instance = reader.field === 1 ? readInstance(reader) : undefined;
     if (instance === undefined) continue;
     if (instances.size >= RING_ENTRIES_MAX && !instances.has(instance.id)) {
@@ -275,11 +269,12 @@ interface InstanceFilter {
  * `desc` is a decompressed hash ring (`Desc`). Removes the instances that `filter` drops, and keeps the exact bytes of
  * the others. Returns `desc` itself if no instance is dropped, or undefined if dskit could not parse `desc`.
  */
-export function filterRingDesc(desc: Uint8Array, filter: InstanceFilter): Uint8Array | undefined {
+export function* filterRingDesc(desc: Uint8Array, filter: InstanceFilter): Work<Uint8Array | undefined> {
   const reader = new ProtoReader(desc);
   const parts: Uint8Array[] = [];
   let keptFrom = 0;
   for (let at = 0; reader.next(); at = reader.nextAt) {
+    yield reader.nextAt - at;
     if (reader.field !== 1 || !filter.mayDrop(readId(reader))) continue;
     const instance = readInstance(reader);
     if (instance === undefined || !filter.drops(instance)) continue;
@@ -287,7 +282,7 @@ export function filterRingDesc(desc: Uint8Array, filter: InstanceFilter): Uint8A
     keptFrom = reader.nextAt;
   }
   if (reader.failure !== undefined) return undefined;
-  return keptFrom === 0 ? desc : Buffer.concat([...parts, desc.subarray(keptFrom)]);
+  return keptFrom === 0 ? desc : yield* join([...parts, desc.subarray(keptFrom)]);
 }
 
 function readId(desc: ProtoReader): string {

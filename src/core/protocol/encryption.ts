@@ -10,12 +10,21 @@
  * `decryptRemoteState`. A member that predates labels has no label in its associated data, even if a fence adds a
  * label header to its frames. Decryption therefore tries both forms.
  */
-import { createCipheriv, createDecipheriv, createSecretKey, type KeyObject, randomBytes } from 'node:crypto';
+
+import {
+  createCipheriv,
+  createDecipheriv,
+  createSecretKey,
+  type DecipherGCM,
+  type KeyObject,
+  randomBytes,
+} from 'node:crypto';
 import { COMPRESS_ALGORITHM, compressMessage } from './codec/compression.ts';
 import { KEY_READINGS_MAX, KEYRING_KEYS_MAX, SEALED_STREAM_MAX_BYTES } from './limits.ts';
 import { MESSAGE_TYPE } from './message-type.ts';
 import { decodeMessage, encodeErrorFrame } from './messages.ts';
 import { failed, type Parsed } from './reason.ts';
+import { atOnce, feed, join, type Work } from './work.ts';
 
 export type EncryptionVersion = 0 | 1;
 
@@ -65,44 +74,55 @@ class PrivateKeyring {
    * Decrypts with one key, and returns the plaintext including its padding. Returns undefined if the key or the
    * associated data is wrong.
    */
-  open(index: number, sealed: Uint8Array, aad: Uint8Array): Buffer | undefined {
+  *open(index: number, sealed: Uint8Array, aad: Uint8Array): Work<Uint8Array | undefined> {
     const { secret, cipher } = this.#at(index);
     const tagAt = sealed.length - TAG_BYTES;
-    // node:crypto throws for a wrong tag. Omitting the stack trace halves that cost, which matters in a flood of forged
-    // packets.
-    const { stackTraceLimit } = Error;
-    Error.stackTraceLimit = 0;
-    try {
-      const nonce = sealed.subarray(VERSION_BYTES, CIPHER_AT);
-      const decipher = createDecipheriv(cipher, secret, nonce, { authTagLength: TAG_BYTES });
-      decipher.setAAD(aad);
-      decipher.setAuthTag(sealed.subarray(tagAt));
-      const plain = decipher.update(sealed.subarray(CIPHER_AT, tagAt));
-      decipher.final();
-      return plain;
-    } catch {
-      return undefined;
-    } finally {
-      Error.stackTraceLimit = stackTraceLimit;
-    }
+    const nonce = sealed.subarray(VERSION_BYTES, CIPHER_AT);
+    const decipher = createDecipheriv(cipher, secret, nonce, { authTagLength: TAG_BYTES });
+    decipher.setAAD(aad);
+    decipher.setAuthTag(sealed.subarray(tagAt));
+    const pieces: Uint8Array[] = [];
+    yield* feed([sealed.subarray(CIPHER_AT, tagAt)], (piece) => pieces.push(decipher.update(piece)));
+    return isAuthentic(decipher) ? yield* join(pieces) : undefined;
   }
 
   /** Encrypts `plain` with a fresh nonce, and returns it prefixed with `head`. */
-  seal(index: number, plain: Uint8Array, aad: Uint8Array, version: EncryptionVersion, head: Uint8Array): Uint8Array {
+  *seal(
+    index: number,
+    plain: Uint8Array,
+    aad: Uint8Array,
+    version: EncryptionVersion,
+    head: Uint8Array,
+  ): Work<Uint8Array> {
     const { secret, cipher } = this.#at(index);
     const nonce = randomBytes(NONCE_BYTES);
     const encipher = createCipheriv(cipher, secret, nonce, { authTagLength: TAG_BYTES });
     encipher.setAAD(aad);
-    const body = encipher.update(plain);
-    const padding = version === 0 ? encipher.update(paddingOf(plain.length)) : NO_BYTES;
+    const pieces = [head, Uint8Array.of(version), nonce];
+    const padded = version === 0 ? [plain, paddingOf(plain.length)] : [plain];
+    yield* feed(padded, (piece) => pieces.push(encipher.update(piece)));
     encipher.final();
-    return Buffer.concat([head, Uint8Array.of(version), nonce, body, padding, encipher.getAuthTag()]);
+    return yield* join([...pieces, encipher.getAuthTag()]);
   }
 
   #at(index: number): Key {
     const key = this.#keys[index];
     if (key === undefined) throw new RangeError(`no key ${index} in a keyring of ${this.#keys.length}`);
     return key;
+  }
+}
+
+/** node:crypto throws for a wrong tag. Omitting the stack trace halves that cost, which matters in a flood. */
+function isAuthentic(decipher: DecipherGCM): boolean {
+  const { stackTraceLimit } = Error;
+  Error.stackTraceLimit = 0;
+  try {
+    decipher.final();
+    return true;
+  } catch {
+    return false;
+  } finally {
+    Error.stackTraceLimit = stackTraceLimit;
   }
 }
 
@@ -144,28 +164,32 @@ export function createKeyring(keys: readonly Uint8Array[]): Keyring {
  *   memberlist would index an empty buffer, or slice with a negative length.
  * - `truncated`, `encryption_version`: the packet is not encrypted.
  */
-export function openSealedPacket(
+export function openSealedPacketInSteps(
   keyring: Keyring,
   sealed: Uint8Array,
   label: Uint8Array,
   otherLabel = label,
-): Parsed<OpenedFrame> {
+): Work<Parsed<OpenedFrame>> {
   return openSealed(keyring, sealed, NO_BYTES, label, otherLabel);
 }
+
+export const openSealedPacket = atOnce(openSealedPacketInSteps);
 
 /**
  * Encrypts a packet as a member would, into a new buffer. Throws a RangeError if the keyring has no key at position
  * `key`.
  */
-export function sealPacket(
+export function sealPacketInSteps(
   keyring: Keyring,
   plain: Uint8Array,
   aad: Uint8Array,
   version: EncryptionVersion,
   key: number,
-): Uint8Array {
+): Work<Uint8Array> {
   return keyring.seal(key, plain, aad, version, NO_BYTES);
 }
+
+export const sealPacket = atOnce(sealPacketInSteps);
 
 /**
  * Returns the length that an encrypted stream declares, including its header, or undefined until all five header bytes
@@ -181,35 +205,39 @@ export function sealedStreamBytes(head: Uint8Array): number | undefined {
  * the message. It has the same failures as openSealedPacket, plus `sealed_limit` if the declared length exceeds
  * memberlist's limit.
  */
-export function openSealedStream(
+export function* openSealedStreamInSteps(
   keyring: Keyring,
   frame: Uint8Array,
   label: Uint8Array,
   otherLabel = label,
-): Parsed<OpenedFrame> {
+): Work<Parsed<OpenedFrame>> {
   if (frame.length > 0 && frame[0] !== MESSAGE_TYPE.encrypt) return failed('type_unexpected', 0);
   const size = sealedStreamBytes(frame);
   if (size === undefined) return failed('truncated', SEALED_STREAM_HEADER_BYTES);
   if (size - SEALED_STREAM_HEADER_BYTES > SEALED_STREAM_MAX_BYTES) return failed('sealed_limit', 1);
   if (frame.length < size) return failed('truncated', size);
   const head = frame.subarray(0, SEALED_STREAM_HEADER_BYTES);
-  return openSealed(keyring, frame.subarray(SEALED_STREAM_HEADER_BYTES, size), head, label, otherLabel);
+  return yield* openSealed(keyring, frame.subarray(SEALED_STREAM_HEADER_BYTES, size), head, label, otherLabel);
 }
 
+export const openSealedStream = atOnce(openSealedStreamInSteps);
+
 /** Like sealPacket, for a stream message. The result includes the stream header. */
-export function sealStream(
+export function sealStreamInSteps(
   keyring: Keyring,
   plain: Uint8Array,
   label: Uint8Array,
   version: EncryptionVersion,
   key: number,
-): Uint8Array {
+): Work<Uint8Array> {
   const head = new Uint8Array(SEALED_STREAM_HEADER_BYTES);
   head[0] = MESSAGE_TYPE.encrypt;
   const padding = version === 0 ? BLOCK_BYTES - (plain.length % BLOCK_BYTES) : 0;
   new DataView(head.buffer).setUint32(1, OVERHEAD_BYTES + plain.length + padding);
   return keyring.seal(key, plain, Buffer.concat([head, label]), version, head);
 }
+
+export const sealStream = atOnce(sealStreamInSteps);
 
 /**
  * Guesses without a key whether a packet's payload is encrypted.
@@ -239,34 +267,36 @@ export function namesFields(message: Uint8Array): boolean {
   return (head > 0x80 && head <= 0x8f) || head === 0xde || head === 0xdf;
 }
 
-function openSealed(
+function* openSealed(
   keyring: Keyring,
   sealed: Uint8Array,
   head: Uint8Array,
   label: Uint8Array,
   otherLabel: Uint8Array,
-): Parsed<OpenedFrame> {
+): Work<Parsed<OpenedFrame>> {
   const version = sealed[0];
   if (version === undefined) return failed('truncated', OVERHEAD_BYTES);
   if (version !== 0 && version !== 1) return failed('encryption_version', 0);
   // This is security.go encryptedLength(vsn, 0). Empty plaintext is padded to a whole block.
   const least = version === 0 ? OVERHEAD_BYTES + BLOCK_BYTES : OVERHEAD_BYTES;
   if (sealed.length < least) return failed('truncated', least);
-  const withLabel = (one: Uint8Array): Parsed<OpenedFrame> | undefined =>
-    one.length === 0 ? undefined : openWith(keyring, sealed, Buffer.concat([head, one]), version, 'label');
-  const opened = withLabel(label) ?? openWith(keyring, sealed, head, version, 'empty');
-  return opened ?? (otherLabel === label ? undefined : withLabel(otherLabel)) ?? failed('no_key', 0);
+  const withLabel = (one: Uint8Array): Work<Parsed<OpenedFrame> | undefined> =>
+    openWith(keyring, sealed, Buffer.concat([head, one]), version, 'label');
+  let opened = label.length > 0 ? yield* withLabel(label) : undefined;
+  opened ??= yield* openWith(keyring, sealed, head, version, 'empty');
+  if (otherLabel !== label && otherLabel.length > 0) opened ??= yield* withLabel(otherLabel);
+  return opened ?? failed('no_key', 0);
 }
 
-function openWith(
+function* openWith(
   keyring: Keyring,
   sealed: Uint8Array,
   aad: Uint8Array,
   version: EncryptionVersion,
   form: SealForm,
-): Parsed<OpenedFrame> | undefined {
+): Work<Parsed<OpenedFrame> | undefined> {
   for (let key = 0; key < keyring.size; key++) {
-    const padded = keyring.open(key, sealed, aad);
+    const padded = yield* keyring.open(key, sealed, aad);
     if (padded === undefined) continue;
     const plain = version === 0 ? unpad(padded) : padded;
     if (plain === undefined) return failed('padding', CIPHER_AT);

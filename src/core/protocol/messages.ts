@@ -8,6 +8,7 @@ import { type DecodedStruct, decodeStruct, encodeStruct, type Schema } from './c
 import { DECOMPRESSED_MAX_BYTES, PUSH_PULL_NODES_MAX, USER_STATE_MAX_BYTES } from './limits.ts';
 import { MESSAGE_TYPE } from './message-type.ts';
 import { failed, type Parsed } from './reason.ts';
+import { atOnce, type Work } from './work.ts';
 
 const SOURCE = { SourceAddr: 'bytes', SourcePort: 'u16', SourceNode: 'text' } as const;
 const SOURCE_NAMES: ReadonlySet<string> = new Set(Object.keys(SOURCE));
@@ -121,15 +122,17 @@ export interface PushPull {
  * starts after the cluster label. The returned message starts with the message type byte. It is a new buffer if the
  * input was compressed, and `bytes` itself otherwise.
  */
-export function decompressStream(
+export function* decompressStreamInSteps(
   bytes: Uint8Array,
   maxBytes = DECOMPRESSED_MAX_BYTES,
-): Parsed<{ readonly message: Uint8Array; readonly compressed: boolean }> {
+): Work<Parsed<{ readonly message: Uint8Array; readonly compressed: boolean }>> {
   if (bytes.length === 0) return failed('truncated', 1);
   if (bytes[0] !== MESSAGE_TYPE.compress) return { ok: true, value: { message: bytes, compressed: false } };
-  const inner = decompressMessage(bytes, maxBytes);
+  const inner = yield* decompressMessage(bytes, maxBytes);
   return inner.ok ? { ok: true, value: { message: inner.value, compressed: true } } : inner;
 }
+
+export const decompressStream = atOnce(decompressStreamInSteps);
 
 /**
  * Decodes a complete push/pull, as memberlist net.go `readRemoteState` does. The format is `6 msgpack{Nodes,

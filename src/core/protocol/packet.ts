@@ -16,8 +16,12 @@ import {
 import { MESSAGE_TYPE } from './message-type.ts';
 import { decodeMessage, type Message } from './messages.ts';
 import { type CodecFailure, failed, type Parsed } from './reason.ts';
+import { atOnce, type Work } from './work.ts';
 
-interface PacketContent {
+/** The cost of decoding one message, or one row of a push/pull (work.ts). */
+export const MESSAGE_COST = 128;
+
+export interface DecodedPacket {
   /** The messages, in the order in which they appear in the packet. */
   readonly messages: readonly Message[];
   /**
@@ -30,7 +34,7 @@ interface PacketContent {
 }
 
 /** The content decoded so far, and the remaining budgets. */
-interface Decoding extends PacketContent {
+interface Decoding extends DecodedPacket {
   readonly messages: Message[];
   readonly failures: CodecFailure[];
   truncatedParts: number;
@@ -44,7 +48,10 @@ interface Decoding extends PacketContent {
  * memory where possible. `expandedMaxBytes` limits the total decompressed size, and can only lower
  * PACKET_EXPANDED_MAX_BYTES. Never throws.
  */
-export function decodePacket(packet: Uint8Array, expandedMaxBytes = PACKET_EXPANDED_MAX_BYTES): PacketContent {
+export function* decodePacketInSteps(
+  packet: Uint8Array,
+  expandedMaxBytes = PACKET_EXPANDED_MAX_BYTES,
+): Work<DecodedPacket> {
   const decoding: Decoding = {
     messages: [],
     failures: [],
@@ -53,12 +60,14 @@ export function decodePacket(packet: Uint8Array, expandedMaxBytes = PACKET_EXPAN
     seen: 0,
   };
   const body = removeCrc(packet);
-  if (body.ok) decodePart(body.value, 0, decoding);
+  if (body.ok) yield* decodePart(body.value, 0, decoding);
   else decoding.failures.push(body);
   return decoding;
 }
 
-function decodePart(part: Uint8Array, depth: number, decoding: Decoding): void {
+export const decodePacket = atOnce(decodePacketInSteps);
+
+function* decodePart(part: Uint8Array, depth: number, decoding: Decoding): Work {
   const { messages, failures } = decoding;
   // Every part counts towards PACKET_MESSAGES_MAX, even an unreadable one. Otherwise empty compound parts, at two bytes
   // each, could make `failures` very long. Reaching the limit is reported only once.
@@ -72,12 +81,13 @@ function decodePart(part: Uint8Array, depth: number, decoding: Decoding): void {
     const message = decodeMessage(part);
     if (message.ok) messages.push(message.value);
     else failures.push(message);
+    yield MESSAGE_COST;
   } else if (depth === PACKET_DEPTH_MAX) {
     failures.push(failed('depth_limit', 0));
   } else if (type === MESSAGE_TYPE.compress) {
-    const inner = decompressMessage(part, decoding.expandedLeft);
+    const inner = yield* decompressMessage(part, decoding.expandedLeft);
     decoding.expandedLeft = expandedLeftAfter(decoding.expandedLeft, inner);
-    if (inner.ok) decodePart(inner.value, depth + 1, decoding);
+    if (inner.ok) yield* decodePart(inner.value, depth + 1, decoding);
     else failures.push(inner);
   } else {
     const compound = decodeCompound(part);
@@ -86,7 +96,7 @@ function decodePart(part: Uint8Array, depth: number, decoding: Decoding): void {
       return;
     }
     decoding.truncatedParts += compound.value.truncated;
-    for (const inner of compound.value.parts) decodePart(inner, depth + 1, decoding);
+    for (const inner of compound.value.parts) yield* decodePart(inner, depth + 1, decoding);
   }
 }
 
@@ -162,14 +172,14 @@ export function removeCrc(packet: Uint8Array): Parsed<Uint8Array> {
   return crc32(rest) === expected ? { ok: true, value: rest } : failed('crc_mismatch', 1);
 }
 
-/**
- * Prefixes `message` with its checksum in a new buffer, as memberlist net.go `rawSendMsgPacket` does for peers with
- * protocol 5 or later.
- */
+/** Returns the checksum that precedes `message`, as in memberlist net.go `rawSendMsgPacket` from protocol 5 on. */
+export function crcHeader(message: Uint8Array): Uint8Array {
+  const header = new Uint8Array(CRC_HEADER_BYTES);
+  header[0] = MESSAGE_TYPE.hasCrc;
+  new DataView(header.buffer).setUint32(1, crc32(message));
+  return header;
+}
+
 export function addCrc(message: Uint8Array): Uint8Array {
-  const out = new Uint8Array(CRC_HEADER_BYTES + message.length);
-  out[0] = MESSAGE_TYPE.hasCrc;
-  new DataView(out.buffer).setUint32(1, crc32(message));
-  out.set(message, CRC_HEADER_BYTES);
-  return out;
+  return Buffer.concat([crcHeader(message), message]);
 }

@@ -7,7 +7,7 @@
 
 import { ByteQueue } from './codec/byte-queue.ts';
 import { COMPRESS_ALGORITHM } from './codec/compression.ts';
-import { createLzwDecoder, type LzwDecoder } from './codec/lzw.ts';
+import { LzwDecoder } from './codec/lzw.ts';
 import { decodeStruct, type Schema } from './codec/msgpack.ts';
 import {
   bytesLength,
@@ -47,6 +47,7 @@ import {
 } from './messages.ts';
 import { type CodecFailure, type CodecReason, failed } from './reason.ts';
 import { eludesDecoder } from './spelling.ts';
+import { feed, join, piecesOf, type Work } from './work.ts';
 
 interface PushPullHead {
   readonly nodes: number;
@@ -105,7 +106,7 @@ export interface StreamProgress {
 }
 
 export interface StreamReader {
-  push(chunk: Uint8Array): StreamProgress;
+  push(chunk: Uint8Array): Work<StreamProgress>;
   /** No more bytes will come. */
   end(): StreamProgress;
 }
@@ -149,18 +150,18 @@ export function createStreamReader(visitor: StreamVisitor, bounds: StreamBounds 
   };
 
   return {
-    push(chunk) {
+    *push(chunk) {
       if (chunk.length === 0) return progress();
       let rest = chunk;
       if (!started && chunk[0] === MESSAGE_TYPE.compress) {
         const maxBytes = bounds.expandedBytes ?? DECOMPRESSED_MAX_BYTES;
-        compress = new CompressReader(visitor, maxBytes, (piece) => message.push(piece));
+        compress = new CompressReader(visitor, maxBytes, message);
         rest = chunk.subarray(1);
       }
       started = true;
-      if (compress === undefined) message.push(rest);
+      if (compress === undefined) yield* message.pushInSteps(rest);
       else if (!compress.done) {
-        compress.push(rest);
+        yield* compress.push(rest);
         if (compress.done) message.end();
       }
       return progress();
@@ -230,6 +231,14 @@ class MessageReader {
 
   get done(): boolean {
     return this.#failure === undefined && this.#phase === 'done';
+  }
+
+  *pushInSteps(chunk: Uint8Array): Work {
+    for (const piece of piecesOf(chunk)) {
+      this.push(piece);
+      const skipsRest = this.#failure !== undefined || (this.verified && this.#visitor.userData === undefined);
+      if (!skipsRest) yield piece.length;
+    }
   }
 
   /** Reads as much as possible. Bytes after the end of the message, or after a failure, are ignored. */
@@ -386,7 +395,7 @@ const BUF = 1;
 class CompressReader {
   readonly #visitor: StreamVisitor;
   readonly #maxBytes: number;
-  readonly #emit: (piece: Uint8Array) => void;
+  readonly #message: MessageReader;
   readonly #pending = new ByteQueue();
   /** Which part of the struct the reader is in. `buf` means the compressed bytes in the struct's Buf field. */
   #phase: 'head' | 'entries' | 'buf' | 'done' = 'head';
@@ -407,11 +416,11 @@ class CompressReader {
    */
   #verdict: CodecReason | undefined = 'lzw_truncated';
 
-  /** `emit` is called with the decompressed bytes, in pieces that are valid until it returns. */
-  constructor(visitor: StreamVisitor, maxBytes: number, emit: (piece: Uint8Array) => void) {
+  /** `message` receives the decompressed bytes. */
+  constructor(visitor: StreamVisitor, maxBytes: number, message: MessageReader) {
     this.#visitor = visitor;
     this.#maxBytes = maxBytes;
-    this.#emit = emit;
+    this.#message = message;
   }
 
   get failure(): CodecFailure | undefined {
@@ -423,12 +432,13 @@ class CompressReader {
     return this.#phase === 'done';
   }
 
-  push(chunk: Uint8Array): void {
+  *push(chunk: Uint8Array): Work {
     let rest = chunk;
-    if (this.#phase === 'buf') rest = rest.subarray(this.#takeBuf(rest));
-    if (rest.length > 0 && this.#failure === undefined && this.#phase !== 'done') {
-      this.#pending.append(rest);
-      this.#parse();
+    if (this.#phase === 'buf') rest = rest.subarray(yield* this.#takeBuf(rest));
+    for (const piece of piecesOf(rest)) {
+      if (piece.length === 0 || this.#failure !== undefined || this.done) return;
+      this.#pending.append(piece);
+      yield* this.#parse();
       // Bytes after the struct are ignored, so they do not count against the limit.
       if (!this.done && this.#pending.length > STREAM_STRUCT_MAX_BYTES) this.#failure ??= failed('entries_limit', 0);
     }
@@ -438,11 +448,15 @@ class CompressReader {
     if (this.#phase !== 'done') this.#failure ??= failed('truncated', 0);
   }
 
-  #parse(): void {
+  *#parse(): Work {
     while (this.#failure === undefined && this.#phase !== 'done' && this.#pending.length > 0) {
       const bytes = this.#pending.view();
       const next =
-        this.#phase === 'head' ? this.#head(bytes) : this.#phase === 'buf' ? this.#takeBuf(bytes) : this.#next(bytes);
+        this.#phase === 'head'
+          ? this.#head(bytes)
+          : this.#phase === 'buf'
+            ? yield* this.#takeBuf(bytes)
+            : this.#next(bytes);
       if (next === SCAN.truncated) return;
       if (next < 0) this.#failure ??= failed(REASON_OF_SCAN[next] as CodecReason, 0);
       else this.#pending.take(next);
@@ -476,8 +490,10 @@ class CompressReader {
     if (next < 0) return next;
     this.#seen.add(field);
     this.#entry++;
-    if (field === BUF) this.#phase = 'buf';
-    if (field !== BUF || this.#bufLeft === 0) this.#afterEntry();
+    // An empty block is not valid. If more bytes follow, their verdict replaces this one.
+    if (field === BUF && this.#algorithm === COMPRESS_ALGORITHM.snappy) this.#verdict = 'snappy_corrupt';
+    if (field === BUF && this.#bufLeft > 0) this.#phase = 'buf';
+    else this.#finish();
     return next;
   }
 
@@ -506,46 +522,41 @@ class CompressReader {
     this.#bufLeft = bytesLength(bytes, at);
     if (this.#bufLeft > COMPRESSED_MAX_BYTES * Math.max(1, this.#maxBytes / DECOMPRESSED_MAX_BYTES)) return SCAN.claim;
     this.#visitor.compressed?.(this.#algorithm, this.#bufLeft);
-    if (this.#algorithm === COMPRESS_ALGORITHM.lzw) this.#lzw = createLzwDecoder(this.#maxBytes);
+    if (this.#algorithm === COMPRESS_ALGORITHM.lzw) this.#lzw = new LzwDecoder(this.#maxBytes);
     else if (this.#algorithm !== COMPRESS_ALGORITHM.snappy) this.#verdict = 'compress_algorithm';
     return start;
   }
 
   /** Consumes the compressed bytes of the struct's Buf field, and returns how many bytes it consumed. */
-  #takeBuf(bytes: Uint8Array): number {
+  *#takeBuf(bytes: Uint8Array): Work<number> {
     const piece = bytes.subarray(0, this.#bufLeft);
+    const isSnappy = this.#algorithm === COMPRESS_ALGORITHM.snappy;
     this.#bufLeft -= piece.length;
-    if (this.#lzw !== undefined) this.#unpackLzw(this.#lzw, piece);
-    else if (this.#algorithm === COMPRESS_ALGORITHM.snappy) this.#block.push(Uint8Array.from(piece));
-    if (this.#bufLeft === 0) this.#afterEntry();
+    if (this.#lzw !== undefined) yield* this.#unpackLzw(this.#lzw, piece);
+    else if (isSnappy) yield* feed([piece], (part) => this.#block.push(Buffer.from(part)));
+    if (this.#bufLeft > 0) return piece.length;
+    this.#phase = 'entries';
+    if (isSnappy) yield* this.#unpackSnappy();
+    this.#finish();
     return piece.length;
   }
 
-  #unpackLzw(lzw: LzwDecoder, piece: Uint8Array): void {
-    if (this.#verdict === 'lzw_code') return;
-    const reason = lzw.push(piece, (out) => this.#give(out));
-    if (reason === 'expanded_limit') this.#failure = failed(reason, 0);
-    else this.#verdict = reason ?? (lzw.ended() ? undefined : 'lzw_truncated');
+  *#unpackLzw(lzw: LzwDecoder, piece: Uint8Array): Work {
+    const failure = yield* lzw.push(piece, (out) => {
+      this.#expanded += out.length;
+      this.#message.push(out);
+    });
+    if (failure?.reason === 'expanded_limit') this.#failure = failed(failure.reason, 0);
+    else this.#verdict = failure?.reason ?? (lzw.ended() ? undefined : 'lzw_truncated');
   }
 
-  #give(out: Uint8Array): void {
-    this.#expanded += out.length;
-    this.#emit(out);
-  }
-
-  #afterEntry(): void {
-    if (this.#phase === 'buf') {
-      this.#phase = 'entries';
-      if (this.#algorithm === COMPRESS_ALGORITHM.snappy) this.#unpackSnappy();
-    }
-    this.#finish();
-  }
-
-  #unpackSnappy(): void {
-    const opened = decodeSnappy(Buffer.concat(this.#block.splice(0)), this.#maxBytes);
-    if (opened.ok) this.#give(opened.value);
-    else if (opened.reason === 'expanded_limit') this.#failure = opened;
+  *#unpackSnappy(): Work {
+    const opened = yield* decodeSnappy(yield* join(this.#block.splice(0)), this.#maxBytes);
     this.#verdict = opened.ok ? undefined : opened.reason;
+    if (opened.ok) {
+      this.#expanded = opened.value.length;
+      if (this.#expanded > 0) yield* this.#message.pushInSteps(opened.value);
+    } else if (opened.reason === 'expanded_limit') this.#failure = opened;
   }
 
   #finish(): void {

@@ -16,7 +16,9 @@
  * FrameSource (for PACKET and STREAM_OPENED) and the payload. A record that would cross the end of the buffer starts at
  * the beginning instead, and a WRAP marker is written at its original position.
  */
+
 import type { FrameSource } from '../../core/gossip/gossip.ts';
+import { doSlice, type Work } from '../../core/protocol/work.ts';
 import type { StreamTap } from '../contract.ts';
 import { readSource, SOURCE_MAX_BYTES, sourceBytes, writeSource } from './frame-source.ts';
 
@@ -30,7 +32,7 @@ export type InspectionSkipped = Readonly<Record<InspectionSkipReason, number>>;
 
 /** Reads frames. It never throws, and may retain the bytes that it receives. */
 export interface Inspector {
-  packet(source: FrameSource, bytes: Uint8Array): void;
+  packet(source: FrameSource, bytes: Uint8Array): Work;
   /** Called when the first bytes of a stream are read. */
   stream(source: FrameSource): StreamInspector;
 }
@@ -41,8 +43,8 @@ interface StreamInspector {
    * Receives the next bytes, and the time at which the fence forwarded them. The time is needed because inspection does
    * not read frames in their order of arrival. Returns false if the inspector does not need the rest of the stream.
    */
-  push(chunk: Uint8Array, atMs: number): boolean;
-  end(complete: boolean): void;
+  push(chunk: Uint8Array, atMs: number): Work<boolean>;
+  end(complete: boolean): Work;
 }
 
 const WRITTEN = 0;
@@ -81,10 +83,7 @@ const STREAM_INCOMPLETE = 4;
 const RECORD_BYTES = 16;
 const WRAP = 0xffff_ffff;
 const AGE_MAX_MS = 0xffff_ffff;
-/**
- * The most bytes of a stream that one record holds. Inspecting a record cannot be interrupted, so a longer chunk is
- * split into several records.
- */
+/** The most bytes of a stream that one record holds. A longer chunk is split into several records. */
 const CHUNK_MAX_BYTES = 16 * 1024;
 /**
  * When the queue is empty and the write position is at least this far into the buffer, the writer returns to the start
@@ -310,7 +309,7 @@ export function createQueueReader(buffer: ArrayBufferLike, inspector: Inspector)
    * Inspects the record at offset `at`. Returns the length of its payload, or undefined if there was nothing to
    * inspect.
    */
-  const inspect = (at: number): number | undefined => {
+  function* inspect(at: number): Work<number | undefined> {
     const type = heads[at / 4 + 1] ?? 0;
     const bytes = heads[at / 4 + 2] ?? 0;
     const slot = type >> 8;
@@ -319,7 +318,7 @@ export function createQueueReader(buffer: ArrayBufferLike, inspector: Inspector)
     switch (type & 0xff) {
       case PACKET: {
         const { source, end } = readSource(records, contentAt);
-        inspector.packet(source, copy(end, bytes));
+        yield* inspector.packet(source, copy(end, bytes));
         return bytes;
       }
       case STREAM_OPENED:
@@ -328,17 +327,19 @@ export function createQueueReader(buffer: ArrayBufferLike, inspector: Inspector)
       case STREAM_BYTES:
         if (stream === undefined || words[SLOTS_AT + slot] === SATISFIED) return undefined;
         stream.reader ??= inspector.stream(stream.source);
-        if (!stream.reader.push(copy(contentAt, bytes), stream.source.atMs + (heads[at / 4 + 3] ?? 0))) {
+        if (!(yield* stream.reader.push(copy(contentAt, bytes), stream.source.atMs + (heads[at / 4 + 3] ?? 0)))) {
           Atomics.store(words, SLOTS_AT + slot, SATISFIED);
         }
         return bytes;
       default:
-        stream?.reader?.end((type & 0xff) === STREAM_COMPLETE);
+        if (stream?.reader !== undefined) yield* stream.reader.end((type & 0xff) === STREAM_COMPLETE);
         streams[slot] = undefined;
         Atomics.store(words, SLOTS_AT + slot, FREE);
         return 0;
     }
-  };
+  }
+  /** The inspection of the oldest record, if it has begun. The record stays in the queue until it has finished. */
+  let unfinished: Work<number | undefined> | undefined;
 
   return {
     /**
@@ -346,14 +347,22 @@ export function createQueueReader(buffer: ArrayBufferLike, inspector: Inspector)
      * result may be stale.
      */
     waiting: (): boolean => words[WRITTEN] !== words[TAKEN],
-    /** Inspects the next packet, chunk or end of a stream. Returns its length, or undefined if the queue is empty. */
+    isMidFrame: (): boolean => unfinished !== undefined,
+    /**
+     * Does one slice of the inspection of the next packet, chunk or end of a stream. Returns its length once it has
+     * finished, 0 before that, and undefined if the queue is empty.
+     */
     inspectNext(): number | undefined {
       let bytes: number | undefined;
       while (bytes === undefined && Atomics.load(words, WRITTEN) !== words[TAKEN]) {
         let taken = words[TAKEN] ?? 0;
         if (heads[place(taken) / 4] === WRAP) taken += capacity - place(taken);
         const at = place(taken);
-        bytes = inspect(at);
+        const work = unfinished ?? inspect(at);
+        const slice = doSlice(work);
+        unfinished = slice.done ? undefined : work;
+        if (!slice.done) return 0;
+        bytes = slice.value;
         Atomics.store(words, TAKEN, (taken + (heads[at / 4] ?? 0)) | 0);
       }
       return bytes;

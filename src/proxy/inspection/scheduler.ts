@@ -2,9 +2,9 @@
  * Schedules inspection in runs of a few milliseconds, so that inspection does not delay forwarding in the same thread.
  * One scheduler serves all fences of the process.
  *
- * Inspection has a time allowance that refills slowly under load, and faster while the thread is idle. If a frame takes
- * longer to inspect than the allowance permits, the next frame waits until the refill has covered the excess. The
- * queues take turns (deficit round robin), so a flood in one queue does not starve the others.
+ * Inspection has a time allowance that refills slowly under load, and faster while the thread is idle. The queues take
+ * turns (deficit round robin), so a flood in one queue does not starve the others. A large frame may take several runs.
+ * Its queue keeps the turn meanwhile, so that only one frame at a time is expanded in memory.
  */
 import { monotonicNow, untilMultiple } from '../../base/process/clock.ts';
 
@@ -22,9 +22,8 @@ const IDLE_SHARE = 0.6;
 const IDLE_FROM = 0.5;
 
 /**
- * The maximum duration of one run. A run can exceed it, because the inspection of a frame is never interrupted. This
- * value also caps the unused time that inspection can save up, so that an idle period does not build up credit for a
- * flood.
+ * The maximum duration of one run, which its last slice of work can exceed. This value also caps the unused time that
+ * inspection can save up, so that an idle period does not build up credit for a flood.
  */
 export const RUN_MS = 4;
 /** The interval between runs while frames are queued. */
@@ -51,10 +50,9 @@ const FRAME_BYTES = 64;
 /** A queue of frames to inspect (queue.ts). */
 interface InspectionQueue {
   waiting(): boolean;
-  /**
-   * Inspects the next frame, or the next piece of a stream. Returns its length, or undefined if the queue is empty.
-   * Never throws.
-   */
+  /** Whether the inspection of a frame has begun, but not finished. */
+  isMidFrame(): boolean;
+  /** Does a slice of work. Returns the length of the frame that it finished, or undefined if the queue is empty. */
   inspectNext(): number | undefined;
 }
 
@@ -168,9 +166,10 @@ export class InspectionScheduler {
     /** The number of consecutive queues that are empty or out of budget. */
     let resting = 0;
     while (resting < this.#turns.length && nowMs < endMs) {
-      this.#next = (this.#next + 1) % this.#turns.length;
+      const isMidFrame = this.#turns[this.#next]?.queue.isMidFrame() === true;
+      if (!isMidFrame) this.#next = (this.#next + 1) % this.#turns.length;
       const turns = this.#turns[this.#next] as Turns;
-      if (turns.budget.bytes > 0 && turns.queue.waiting()) {
+      if (isMidFrame || (turns.budget.bytes > 0 && turns.queue.waiting())) {
         resting = 0;
         nowMs = this.#turn(turns, nowMs, endMs);
       } else resting++;
@@ -213,8 +212,9 @@ export class InspectionScheduler {
     while (left > 0 && nowMs < endMs) {
       const bytes = turns.queue.inspectNext();
       if (bytes === undefined) break;
-      left -= FRAME_BYTES + bytes;
-      turns.budget.bytes -= FRAME_BYTES + bytes;
+      const cost = turns.queue.isMidFrame() ? 0 : FRAME_BYTES + bytes;
+      left -= cost;
+      turns.budget.bytes -= cost;
       nowMs = this.#host.now();
     }
     turns.deficit = Math.min(0, left);

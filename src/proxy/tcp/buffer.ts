@@ -4,8 +4,11 @@
  * all streams are limited. "Hold" in this file means buffering. It is unrelated to the kernel fallback
  * (transparent/hold).
  */
+
+import type { Work } from '../../core/protocol/work.ts';
 import type { PathLimits } from '../contract.ts';
 import type { Timer, Timers } from '../timers.ts';
+import { WorkSequence } from '../work-queue.ts';
 import { type AnnouncedClaim, type HoldClaim, type StreamBudgets, weightOf } from './budget.ts';
 import type { FlowOf, FlowSink, RelayFlow } from './relay.ts';
 import type { StreamScan } from './scan.ts';
@@ -45,17 +48,17 @@ export abstract class Hold implements Held {
   #claim: HoldClaim | undefined;
   #announced: AnnouncedClaim | undefined;
   #timer: Timer | undefined;
-  #scanTimer: Timer | undefined;
+  readonly #scanning: WorkSequence;
   #bytes = 0;
+  /** Whether the buffer budget is full. */
   #waiting = false;
-  /**
-   * `scanning` means that reading is complete, but the scan has work left. `room` means that the stream is waiting for
-   * capacity. The budget cannot yet cover the memory that the receiver will allocate for the message.
-   */
-  #state: 'reading' | 'scanning' | 'room' | 'settled' = 'reading';
+  #isPaused = false;
+  /** `room` means that the budget cannot yet cover the memory that the receiver will allocate for the message. */
+  #state: 'reading' | 'room' | 'settled' = 'reading';
 
   constructor(settings: BufferSettings) {
     this.settings = settings;
+    this.#scanning = new WorkSequence(settings.timers);
   }
 
   /** Pause and resume reading. */
@@ -76,24 +79,29 @@ export abstract class Hold implements Held {
     );
     this.#bytes += chunk.length;
     this.#claim ??= budgets.held.claim(peer, () => this.#onRoom());
-    const mayRead = this.#claim.take(weightOf(chunk));
-    if (scan.push(chunk)) this.#done();
-    else if (Math.max(this.#bytes, scan.needsBytes()) > limits.holdBytes) this.#refuse('hold_limit');
-    else if (!mayRead) {
-      this.#waiting = true;
-      this.pause();
-    }
+    this.#waiting = !this.#claim.take(weightOf(chunk));
+    this.perform(scan.push(chunk), (isDone) => {
+      if (isDone) this.#done();
+      else if (Math.max(this.#bytes, scan.needsBytes()) > limits.holdBytes) this.#refuse('hold_limit');
+    });
   }
 
   protected ended(): void {
-    if (this.#state !== 'reading') return;
-    this.settings.scan.end();
-    this.#done();
+    if (this.#state === 'reading') this.perform(this.settings.scan.end(), () => this.#done());
+  }
+
+  /** Does a part of the scan after the earlier parts. Reading is paused meanwhile. */
+  protected perform<Result>(work: Work<Result>, onDone: (result: Result) => void): void {
+    this.#scanning.add(work, (result) => {
+      onDone(result);
+      this.#pauseOrResume();
+    });
+    this.#pauseOrResume();
   }
 
   /** Whether reading is paused for the scan, or for capacity in a budget. */
   protected waiting(): boolean {
-    return this.#waiting || this.#state === 'scanning' || this.#state === 'room';
+    return this.#isPaused || this.#state === 'room';
   }
 
   protected settled(): boolean {
@@ -112,17 +120,20 @@ export abstract class Hold implements Held {
 
   #onRoom(): void {
     this.#waiting = false;
-    if (this.#state === 'reading') this.resume();
+    this.#pauseOrResume();
+  }
+
+  #pauseOrResume(): void {
+    const mustPause = this.#waiting || this.#scanning.isBusy();
+    if (this.#state !== 'reading' || mustPause === this.#isPaused) return;
+    this.#isPaused = mustPause;
+    if (mustPause) this.pause();
+    else this.resume();
   }
 
   #done(): void {
-    const { scan, timers, budgets, peer } = this.settings;
-    if (scan.advance()) {
-      this.#state = 'scanning';
-      this.pause();
-      this.#scanTimer = timers.set(0, () => this.#done());
-      return;
-    }
+    const { scan, budgets, peer } = this.settings;
+    this.#scanning.cancel();
     const bytes = scan.exploit() === undefined ? scan.announcedBytes() : 0;
     this.#state = 'room';
     if (bytes === 0) {
@@ -149,8 +160,37 @@ export abstract class Hold implements Held {
   #settle(): void {
     this.#state = 'settled';
     this.#timer?.clear();
-    this.#scanTimer?.clear();
+    this.#scanning.cancel();
   }
+}
+
+/**
+ * Does the work that turns a scanned message into the bytes to forward. If that cannot finish at once, it gets the same
+ * time limit as buffering, after which the client has given up. The caller must then close the returned object when the
+ * stream ends.
+ */
+export function releaseInTime<Result>(
+  { timers, limits }: Pick<BufferSettings, 'timers' | 'limits'>,
+  work: Work<Result>,
+  onDone: (result: Result) => void,
+  onTimeout: () => void,
+): Held | undefined {
+  const releasing = new WorkSequence(timers);
+  let timer: Timer | undefined;
+  releasing.add(work, (result) => {
+    timer?.clear();
+    onDone(result);
+  });
+  if (!releasing.isBusy()) return undefined;
+  const close = (): void => {
+    timer?.clear();
+    releasing.cancel();
+  };
+  timer = timers.set(limits.holdTimeoutMs, () => {
+    close();
+    onTimeout();
+  });
+  return { close, written: () => undefined };
 }
 
 /**
@@ -197,8 +237,10 @@ export class HeldRequest extends Hold implements SocketOwner {
 
   onEnd(): void {
     if (this.settled()) return;
-    if (this.settings.scan.isWhole()) this.#end();
-    else confirmFin(this.#socket, () => this.#end());
+    const confirm = (): void => confirmFin(this.#socket, () => this.#end());
+    const check = this.#socket.endIsFin ? undefined : this.settings.scan.isWhole?.();
+    if (check === undefined) confirm();
+    else this.perform(check, (isWhole) => (isWhole ? this.#end() : confirm()));
   }
 
   onDrain(): void {}
@@ -237,16 +279,14 @@ export class HeldRequest extends Hold implements SocketOwner {
   }
 }
 
+type Release = (forward: (bytes: readonly Uint8Array[]) => void) => void;
+
 /**
- * Returns a Flow that buffers a response and then forwards it. `release` returns the bytes to write in place of the
- * buffered ones, or undefined if it has aborted the stream. `onHeld` receives the stream's memory reservation. The
+ * Returns a Flow that buffers a response and then forwards it. `release` passes the bytes to write in place of the
+ * buffered ones to `forward`, unless it aborts the stream. `onHeld` receives the stream's memory reservation. The
  * caller must close that reservation when the stream ends.
  */
-export function holding(
-  settings: BufferSettings,
-  onHeld: (held: Held) => void,
-  release: () => readonly Uint8Array[] | undefined,
-): FlowOf {
+export function holding(settings: BufferSettings, onHeld: (held: Held) => void, release: Release): FlowOf {
   return (sink) => {
     const answer = new HeldAnswer(settings, sink, release);
     onHeld(answer);
@@ -257,14 +297,14 @@ export function holding(
 class HeldAnswer extends Hold implements RelayFlow {
   readonly #sink: FlowSink;
   /**
-   * Returns the bytes to forward. This field is cleared after its only call. The closure may retain a lot of memory,
-   * and would otherwise live as long as the stream.
+   * This field is cleared after its only call. The closure may retain a lot of memory, and would otherwise live as
+   * long as the stream.
    */
-  #release: (() => readonly Uint8Array[] | undefined) | undefined;
+  #release: Release | undefined;
   #flowing = false;
   #ended = false;
 
-  constructor(settings: BufferSettings, sink: FlowSink, release: () => readonly Uint8Array[] | undefined) {
+  constructor(settings: BufferSettings, sink: FlowSink, release: Release) {
     super(settings);
     this.#sink = sink;
     this.#release = release;
@@ -294,9 +334,12 @@ class HeldAnswer extends Hold implements RelayFlow {
   }
 
   protected ready(): void {
-    const out = this.#release?.();
+    this.#sink.pause();
+    this.#release?.((out) => this.#forward(out));
     this.#release = undefined;
-    if (out === undefined) return;
+  }
+
+  #forward(out: readonly Uint8Array[]): void {
     this.#flowing = true;
     this.#sink.resume();
     for (const [i, bytes] of out.entries())

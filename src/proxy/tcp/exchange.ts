@@ -14,6 +14,7 @@ import { choosePod } from '../../core/policy/ring-services.ts';
 import { createDskitRewriter } from '../../core/protocol/dskit.ts';
 import { DSKIT_DIGEST_BYTES, DSKIT_PACKET_MAX_BYTES } from '../../core/protocol/limits.ts';
 import { detectTransport, type StreamHeader } from '../../core/protocol/stream-header.ts';
+import { sizeOf, type Work } from '../../core/protocol/work.ts';
 import { noteDialOfApp } from '../app.ts';
 import type { AcceptedStream, Endpoint } from '../contract.ts';
 import { headerToAdd, isAboutPeer } from '../judge.ts';
@@ -25,7 +26,7 @@ import { createHeaderTap, type HeaderHandler, HeaderReader, isPingStream } from 
 import { StreamPayload } from './payload.ts';
 import { rejectStream } from './reject.ts';
 import { type FlowOf, passing, startRelay, type Transform, transforming } from './relay.ts';
-import { type StreamScan, sizeOf } from './scan.ts';
+import type { StreamScan } from './scan.ts';
 import type { SlotProgress } from './slots.ts';
 import { IdleOwner, reset, type SocketOwner, type StreamSocket } from './socket.ts';
 
@@ -57,10 +58,6 @@ interface Passing {
   /** The request bytes that were already read, in the form in which they are to be sent. */
   readonly first: readonly Uint8Array[];
   readonly request: FlowOf;
-  /**
-   * The request bytes that were already read, as they were received but without the label header. Used for inspection.
-   */
-  readonly seen: readonly Uint8Array[];
   /** The dskit packet after its label, if it was buffered completely. */
   readonly packet: Uint8Array | undefined;
   /** Whether the request is known to be complete. */
@@ -85,7 +82,8 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
   #phase: SocketOwner = NOBODY;
   #upstream: StreamSocket | undefined;
   #dialTimer: Timer | undefined;
-  #dialledMs = 0;
+  /** When the fence decided to dial. Rewriting a large request delays the dial itself. */
+  #decidedMs: number | undefined;
   /**
    * Starts the relay once the other side has accepted the connection and is confirmed as the expected member. Undefined
    * if the request needs no such confirmation, in which case the relay starts immediately.
@@ -401,17 +399,36 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
       return;
     }
     this.#record.count(bytes);
-    if (scan === undefined && header.kind === 'packet') this.#passPacket(header, head, rewrite, seen);
-    else {
-      const packet = scan?.packet();
-      const rest = scan === undefined ? seen : this.#inspection.releaseRequest(scan, sendsLabel(header, rewrite));
-      const front = rewriteHead(header, head, rewrite, this.#headerToAdd());
-      if (rest !== undefined)
-        this.#pass(header, { first: inFewWrites(header, [...front, ...rest]), request: passing, seen, packet, ended });
+    if (scan === undefined && header.kind === 'packet') {
+      this.#passPacket(header, head, rewrite, seen);
+      return;
+    }
+    const packet = scan?.packet();
+    const front = rewriteHead(header, head, rewrite, this.#headerToAdd());
+    const forward = (rest: readonly Uint8Array[] | undefined): void => {
       // Quarantine filtered out everything in the request, and has already updated the counters. There is nothing left
       // to send, so do not dial.
-      else reset(this.#socket);
+      if (rest === undefined) reset(this.#socket);
+      else this.#pass(header, { first: inFewWrites(header, [...front, ...rest]), request: passing, packet, ended });
+    };
+    if (scan === undefined) {
+      this.#inspection.watchPassing(header, seen);
+      forward(seen);
+      return;
     }
+    this.#decidedMs = this.#parts.context.now();
+    const release = this.#inspection.releaseRequest(scan, sendsLabel(header, rewrite));
+    const work = packet === undefined ? this.#releaseAndWatch(release, header, seen) : release;
+    this.#inspection.whenReleased(work, forward, () => {
+      this.#record.cut('hold_timeout');
+      this.cut();
+    });
+  }
+
+  *#releaseAndWatch<Rest>(release: Work<Rest>, header: StreamHeader, seen: readonly Uint8Array[]): Work<Rest> {
+    const rest = yield* release;
+    if (rest !== undefined) yield* this.#inspection.watchHeld(header, seen);
+    return rest;
   }
 
   #reject(header: StreamHeader, seen: readonly Uint8Array[], reason: RejectReason, scan: StreamScan | undefined): void {
@@ -436,16 +453,16 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
     const first = transform.push(head);
     if (first.ok) {
       const request = transforming(transform);
-      this.#pass(header, { first: inFewWrites(header, first.value), request, seen, packet: undefined, ended: false });
+      this.#inspection.watchPassing(header, seen);
+      this.#pass(header, { first: inFewWrites(header, first.value), request, packet: undefined, ended: false });
     } else {
       reset(this.#socket);
       this.#record.cut(first.reason);
     }
   }
 
-  #pass(header: StreamHeader, { first, request, seen, packet, ended }: Passing): void {
-    // Start inspecting before the relay starts, because the relay may report the end of the request immediately.
-    if (packet === undefined) this.#inspection.watchPassing(header, seen);
+  /** Inspection of a stream must have started, because the relay may report the end of the request immediately. */
+  #pass(header: StreamHeader, { first, request, packet, ended }: Passing): void {
     const answer = this.#inspection.answerFlow(header, () => this.cut());
     const isOneWay = packet !== undefined && ended && first.length === 1 && sizeOf(first) <= ONE_WAY_MAX_BYTES;
     this.#relay(first, request, answer, ended, isOneWay);
@@ -540,7 +557,7 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
   #dial(): StreamSocket | undefined {
     const { connectTimeoutMs } = this.#parts.settings.limits;
     let upstream: StreamSocket;
-    this.#dialledMs = this.#parts.context.now();
+    this.#decidedMs ??= this.#parts.context.now();
     try {
       upstream = this.#stream.dial(this.#pod);
     } catch (cause) {
@@ -572,7 +589,7 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
       startIfOpen();
       return;
     }
-    const needsNewAnswer = context.now() - this.#dialledMs > PROMPT_CONNECT_MS;
+    const needsNewAnswer = context.now() - (this.#decidedMs ?? 0) > PROMPT_CONNECT_MS;
     const peer = { ...this.#record.unclearPeer(true), needsNewAnswer };
     const go = (): void => {
       const isChanged =

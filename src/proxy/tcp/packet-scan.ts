@@ -7,8 +7,9 @@ import { sameBytes } from '../../core/protocol/label.ts';
 import { DSKIT_DIGEST_BYTES, DSKIT_PACKET_MAX_BYTES } from '../../core/protocol/limits.ts';
 import { isFencePing } from '../../core/protocol/messages.ts';
 import type { MalformedReason } from '../../core/protocol/reason.ts';
+import { feed, join, SLICE_BYTES, type Work } from '../../core/protocol/work.ts';
 import type { PacketPayload } from '../packets.ts';
-import { concatenated, type ReleaseAs, type Released, StreamScan, unchanged } from './scan.ts';
+import { type ReleaseAs, type Released, StreamScan, unchanged } from './scan.ts';
 
 const NO_BYTES = new Uint8Array(0);
 
@@ -27,6 +28,8 @@ export interface PacketScanOptions {
   /** The ring's label, encoded by `encodeLabelHeader`. */
   readonly labelHeader: Uint8Array;
   readonly md5: Md5;
+  /** Whether the methods about broadcasts may be called. They cannot yield, so a large packet is decoded beforehand. */
+  readonly mayCheckBroadcasts?: boolean;
   /** Parses the packet after its label (`body`). Called once the packet is complete. */
   payload(body: Uint8Array): PacketPayload;
 }
@@ -52,22 +55,25 @@ export class PacketScan extends StreamScan {
     this.#options = options;
   }
 
-  push(chunk: Uint8Array): boolean {
+  *push(chunk: Uint8Array): Work<boolean> {
     this.#chunks.push(chunk);
     this.#bytes += chunk.length;
+    yield 0;
     return this.malformed() !== undefined;
   }
 
-  override end(): void {
-    if (this.#digest === NO_BYTES) this.#split();
-    this.#payload = this.#options.payload(this.#body);
-    this.#exploit = this.#payload.findExploit();
+  override *end(): Work {
+    if (this.#digest === NO_BYTES) this.#split(yield* join(this.#chunks));
+    const payload = this.#options.payload(this.#body);
+    this.#payload = payload;
+    this.#exploit = yield* payload.findExploitInSteps();
+    if (this.#options.mayCheckBroadcasts && this.#bytes > SLICE_BYTES) yield* payload.decode();
   }
 
-  override isWhole(): boolean {
+  override *isWhole(): Work<boolean> {
     if (this.#bytes < DSKIT_DIGEST_BYTES || this.malformed() !== undefined) return false;
-    this.#split();
-    this.#expectedDigest = md5Of(this.#options, this.#options.receivedLabel, this.#body);
+    this.#split(yield* join(this.#chunks));
+    this.#expectedDigest = yield* md5Of(this.#options, this.#options.receivedLabel, this.#body);
     return sameBytes(this.#digest, this.#expectedDigest);
   }
 
@@ -104,8 +110,8 @@ export class PacketScan extends StreamScan {
     return this.#payload?.stripBroadcasts() ?? false;
   }
 
-  release({ labelled }: ReleaseAs): Released {
-    const body = this.#payload === undefined ? this.#body : this.#payload.rewrite(labelled);
+  *release({ labelled }: ReleaseAs): Work<Released> {
+    const body = this.#payload === undefined ? this.#body : yield* this.#payload.rewrite(labelled);
     if (body === undefined) return { ...unchanged([]), bytes: undefined };
     const { receivedLabel } = this.#options;
     const chunks = this.#chunks;
@@ -118,30 +124,28 @@ export class PacketScan extends StreamScan {
     const label = labelled ? this.#options.labelHeader : NO_BYTES;
     if (body === received && sameBytes(label, receivedLabel)) return unchanged(chunks);
     const expectedDigest =
-      this.#expectedDigest.length > 0 ? this.#expectedDigest : md5Of(this.#options, receivedLabel, received);
-    const digest = rewriteDigest(receivedDigest, expectedDigest, md5Of(this.#options, label, body));
+      this.#expectedDigest.length > 0 ? this.#expectedDigest : yield* md5Of(this.#options, receivedLabel, received);
+    const digest = rewriteDigest(receivedDigest, expectedDigest, yield* md5Of(this.#options, label, body));
     return unchanged([body, digest]);
   }
 
-  #split(): void {
-    const all = concatenated(this.#chunks);
+  #split(all: Uint8Array): void {
     const digestAt = Math.max(0, all.length - DSKIT_DIGEST_BYTES);
     this.#body = all.subarray(0, digestAt);
     this.#digest = all.subarray(digestAt);
   }
 }
 
-/**
- * If the body is at most this long, it is cheaper to concatenate the label and the body than to pass them to the hash
- * function separately.
- */
-const JOINED_MAX_BYTES = 16 * 1024;
-
-function md5Of({ md5 }: PacketScanOptions, label: Uint8Array, body: Uint8Array): Uint8Array {
+function* md5Of({ md5 }: PacketScanOptions, label: Uint8Array, body: Uint8Array): Work<Uint8Array> {
+  if (body.length > SLICE_BYTES) {
+    const digest = createHash('md5');
+    yield* feed([label, body], (piece) => digest.update(piece));
+    return digest.digest();
+  }
+  // For a small packet, one call is cheaper, even if it needs a copy.
   if (label.length === 0) return md5(body);
   if (follows(label, body)) return md5(new Uint8Array(body.buffer, label.byteOffset, label.length + body.length));
-  if (body.length <= JOINED_MAX_BYTES) return md5(Buffer.concat([label, body]));
-  return createHash('md5').update(label).update(body).digest();
+  return md5(Buffer.concat([label, body]));
 }
 
 /** Whether `body` follows `label` in the same memory, as it does if both were read at once. */

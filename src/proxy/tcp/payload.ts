@@ -15,19 +15,22 @@ import { DSKIT_DIGEST_BYTES } from '../../core/protocol/limits.ts';
 import { MESSAGE_TYPE } from '../../core/protocol/message-type.ts';
 import { NOT_GOSSIP_HEAD_BYTES } from '../../core/protocol/not-gossip.ts';
 import type { StreamHeader } from '../../core/protocol/stream-header.ts';
+import { feed, join, type Work } from '../../core/protocol/work.ts';
 import { keyOfRing, noteDialOfApp, noteSealOfMember, noteStreamOfApp } from '../app.ts';
 import type { AcceptedStream, PayloadAccess, StreamTap } from '../contract.ts';
-import type { CachedPeer, LateReason } from '../judge.ts';
+import type { CachedPeer } from '../judge.ts';
 import { headerToAdd, ownLabelOf, resealsForWire, sealLabelsOf } from '../judge.ts';
 import { PacketPayload } from '../packets.ts';
-import { type HoldClaim, type StreamBudgets, weightOf } from './budget.ts';
-import { type BufferSettings, type Held, holding } from './buffer.ts';
+import { WorkSequence } from '../work-queue.ts';
+import { weightOf } from './budget.ts';
+import { type BufferSettings, type Held, holding, releaseInTime } from './buffer.ts';
 import type { ExchangeParts } from './exchange-parts.ts';
 import type { ExchangeRecord } from './exchange-record.ts';
 import { hasMessage } from './header.ts';
+import { LateScan } from './late-scan.ts';
 import { PacketScan } from './packet-scan.ts';
 import { type FlowOf, passing } from './relay.ts';
-import { concatenated, createStreamScan, needsScan, type StreamRules, type StreamScan } from './scan.ts';
+import { createStreamScan, needsScan, type StreamRules, type StreamScan } from './scan.ts';
 
 const NO_BYTES = new Uint8Array(0);
 /**
@@ -86,7 +89,8 @@ export class StreamPayload {
     const receivedLabel = head.subarray(header.labelAt, header.bodyAt);
     const payload = (body: Uint8Array) => this.#packetInside(header, body);
     const labelHeader = headerToAdd(this.#parts.context, this.#stream.direction, this.#parts.labelHeader);
-    return new PacketScan({ receivedLabel, labelHeader, md5: this.#parts.md5, payload });
+    const mayCheckBroadcasts = this.#stream.direction === 'outbound';
+    return new PacketScan({ receivedLabel, labelHeader, md5: this.#parts.md5, mayCheckBroadcasts, payload });
   }
 
   /**
@@ -98,12 +102,11 @@ export class StreamPayload {
     if (scan === undefined) return passing;
     this.#holdsAnswer = true;
     return (sink) => {
-      const release = (): readonly Uint8Array[] | undefined => {
+      const release = (forward: (bytes: readonly Uint8Array[]) => void): void => {
         const exploit = this.observes() ? undefined : scan.exploit();
-        const out = exploit === undefined ? this.#releaseAnswer(scan) : undefined;
+        const onReleased = (out: readonly Uint8Array[] | undefined) => (out === undefined ? cut() : forward(out));
         if (exploit !== undefined) sink.cut(exploit);
-        else if (out === undefined) cut();
-        return out;
+        else this.whenReleased(this.#releaseAnswer(scan), onReleased, () => sink.cut('hold_timeout'));
       };
       return holding(this.holdSettings(scan), (held) => this.keep(held), release)(sink);
     };
@@ -114,8 +117,15 @@ export class StreamPayload {
     return { scan, budgets, timers, limits: settings.limits, peer: this.#stream.peer.address };
   }
 
+  /** Does the work of a release. `onDone` may be called at once, and is never called after the exchange has ended. */
+  whenReleased<Result>(work: Work<Result>, onDone: (result: Result) => void, onTimeout: () => void): void {
+    const { timers, settings } = this.#parts;
+    const releasing = releaseInTime({ timers, limits: settings.limits }, work, onDone, onTimeout);
+    if (releasing !== undefined) this.keep(releasing);
+  }
+
   /** Returns the bytes to send in place of a buffered request, or undefined if quarantine removed all of it. */
-  releaseRequest(scan: StreamScan, labelled: boolean): readonly Uint8Array[] | undefined {
+  releaseRequest(scan: StreamScan, labelled: boolean): Work<readonly Uint8Array[] | undefined> {
     this.#requestSeal = scan.opened();
     const { context } = this.#parts;
     const toApp = this.#stream.direction === 'inbound';
@@ -167,6 +177,12 @@ export class StreamPayload {
     // Create this lazily, because many streams have no response.
     this.#openAnswerWatch = () => this.#watch(header, false, true);
     for (const bytes of seen) this.#requestWatch?.push(bytes);
+  }
+
+  /** Like `watchPassing`, for a request that was buffered, and may be large. */
+  *watchHeld(header: StreamHeader, seen: readonly Uint8Array[]): Work {
+    this.watchPassing(header, seen.slice(0, 1));
+    yield* feed(seen.slice(1), (piece) => this.sawRequest(piece));
   }
 
   /**
@@ -278,7 +294,7 @@ export class StreamPayload {
    * Returns the bytes to send in place of a buffered response. They never start with a label header, because memberlist
    * responses have none, however they are encrypted.
    */
-  #releaseAnswer(scan: StreamScan): readonly Uint8Array[] | undefined {
+  #releaseAnswer(scan: StreamScan): Work<readonly Uint8Array[] | undefined> {
     const { context } = this.#parts;
     if (this.#stream.direction === 'inbound') noteSealOfMember(scan.opened());
     const form =
@@ -290,14 +306,14 @@ export class StreamPayload {
     return this.#release(scan, false, form);
   }
 
-  #release(scan: StreamScan, labelled: boolean, form: SealForm | undefined): readonly Uint8Array[] | undefined {
+  *#release(scan: StreamScan, labelled: boolean, form: SealForm | undefined): Work<readonly Uint8Array[] | undefined> {
     // If the stage was lowered to `observe` while the message was buffered, forward it unchanged.
     if (this.observes()) return scan.taken();
     const { counters } = this.#parts.context;
     const { direction } = this.#stream;
     const outcome = scan.sealed();
     if (outcome !== undefined) counters.sealed(direction, 'stream', outcome);
-    const { bytes, resealed, stripped, dropped } = scan.release({ labelled, form });
+    const { bytes, resealed, stripped, dropped } = yield* scan.release({ labelled, form });
     if (resealed) counters.resealed(direction, 'stream');
     if (stripped + dropped > 0) counters.quarantined(stripped, dropped);
     return bytes;
@@ -307,19 +323,19 @@ export class StreamPayload {
     const source = this.#record.source(header, rejected, answer);
     const counts = !rejected && this.observes();
     if (header.kind === 'packet') {
-      const onPacket = (body: Uint8Array): void => this.#onPacket(header, source, body, counts);
-      return answer ? undefined : watchPacket(this.#parts.budgets, source, onPacket);
+      const onPacket = (body: Uint8Array): Work => this.#onPacket(header, source, body, counts);
+      return answer ? undefined : watchPacket(this.#parts, source, onPacket);
     }
     const tap = this.#parts.context.payload.stream(source);
     const late = counts && !this.#holdsAnswer ? this.#lateScan(header, answer) : undefined;
     return tap === undefined && late === undefined ? undefined : watchStream(source, tap, late);
   }
 
-  #onPacket(header: StreamHeader, source: FrameSource, body: Uint8Array, counts: boolean): void {
+  *#onPacket(header: StreamHeader, source: FrameSource, body: Uint8Array, counts: boolean): Work {
     const { context } = this.#parts;
     context.payload.packet(source, body, 0, body.length);
     if (!counts || !context.snapshot().settings.shield) return;
-    const exploit = this.#packetInside(header, body).findExploit();
+    const exploit = yield* this.#packetInside(header, body).findExploitInSteps();
     if (exploit !== undefined) this.#record.judgeLate(exploit);
   }
 
@@ -381,9 +397,9 @@ function watchStream(source: FrameSource, tap: StreamTap | undefined, late: Late
  * runs out first, `onPacket` is not called.
  */
 function watchPacket(
-  budgets: StreamBudgets,
+  { budgets, timers }: ExchangeParts,
   { rejected, peer }: FrameSource,
-  onPacket: (body: Uint8Array) => void,
+  onPacket: (body: Uint8Array) => Work,
 ): StreamObserver {
   const budget = rejected ? budgets.watchedRejected : budgets.watched;
   const claim = budget.claim(peer.address, () => undefined);
@@ -393,6 +409,9 @@ function watchPacket(
     chunks = undefined;
     claim.release();
   };
+  function* readPacket(all: readonly Uint8Array[]): Work {
+    yield* onPacket((yield* join(all)).subarray(0, -DSKIT_DIGEST_BYTES));
+  }
   return {
     push(chunk) {
       if (chunks === undefined) return;
@@ -402,73 +421,11 @@ function watchPacket(
     },
     wantsMore: () => chunks !== undefined,
     end(complete) {
+      if (chunks === undefined) return;
       const all = chunks;
-      stop();
-      if (all !== undefined && complete && bytes >= DSKIT_DIGEST_BYTES) {
-        onPacket(concatenated(all).subarray(0, -DSKIT_DIGEST_BYTES));
-      }
+      chunks = undefined;
+      if (!complete || bytes < DSKIT_DIGEST_BYTES) stop();
+      else new WorkSequence(timers).add(readPacket(all), stop);
     },
   };
-}
-
-/**
- * Scans a stream that the fence forwards without buffering, to find out whether a later stage would reject the stream.
- * The scan counts towards the budget for buffered bytes, and stops if that budget is full.
- */
-class LateScan implements StreamObserver {
-  /** The scan and its limits. Cleared at the end of the stream, because the scan may retain a lot of memory. */
-  #settings: BufferSettings | undefined;
-  readonly #announcedMax: number;
-  readonly #onReason: (reason: LateReason) => void;
-  readonly #claim: HoldClaim;
-  #bytes = 0;
-
-  constructor(settings: BufferSettings, announcedMax: number, onReason: (reason: LateReason) => void) {
-    this.#settings = settings;
-    this.#announcedMax = announcedMax;
-    this.#onReason = onReason;
-    this.#claim = settings.budgets.held.claim(settings.peer, () => undefined);
-  }
-
-  push(chunk: Uint8Array): void {
-    if (this.#settings === undefined) return;
-    const { scan, limits } = this.#settings;
-    this.#bytes += chunk.length;
-    const room = this.#claim.take(weightOf(chunk));
-    if (scan.push(chunk)) this.#finish(this.#settings);
-    else if (Math.max(this.#bytes, scan.needsBytes()) > limits.holdBytes) {
-      this.#stop();
-      this.#onReason('hold_limit');
-    } else if (!room) this.#stop();
-  }
-
-  wantsMore(): boolean {
-    return this.#settings !== undefined;
-  }
-
-  end(complete: boolean): void {
-    if (this.#settings === undefined) return;
-    if (complete) {
-      this.#settings.scan.end();
-      this.#finish(this.#settings);
-    } else this.#stop();
-  }
-
-  /** Completes the scan, even if the stream ends in the meantime. */
-  #finish(settings: BufferSettings): void {
-    const { scan, timers } = settings;
-    this.#settings = undefined;
-    if (scan.advance()) {
-      timers.set(0, () => this.#finish(settings));
-      return;
-    }
-    this.#claim.release();
-    const reason = scan.exploit() ?? (scan.announcedBytes() > this.#announcedMax ? 'shield_memory' : undefined);
-    if (reason !== undefined) this.#onReason(reason);
-  }
-
-  #stop(): void {
-    this.#settings = undefined;
-    this.#claim.release();
-  }
 }

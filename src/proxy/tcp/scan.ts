@@ -9,23 +9,31 @@ import type { QuarantineSet } from '../../core/gossip/merge/quarantine.ts';
 import { quarantinePushPull } from '../../core/gossip/merge/quarantine-messages.ts';
 import type { SealOutcome } from '../../core/policy/counters.ts';
 import type { ShieldReason } from '../../core/policy/reason.ts';
-import { createStreamShield, type StreamShield, type StreamShieldLimits } from '../../core/policy/shield.ts';
+import {
+  createStreamShield,
+  type StreamShield,
+  type StreamShieldLimits,
+  type StreamShieldState,
+} from '../../core/policy/shield.ts';
 import type { OpenedSeal } from '../../core/protocol/encryption.ts';
 import {
   type Keyring,
-  openSealedStream,
+  openSealedStreamInSteps,
   SEALED_STREAM_HEADER_BYTES,
   type SealForm,
   sealedStreamBytes,
-  sealStream,
+  sealStreamInSteps,
 } from '../../core/protocol/encryption.ts';
 import { SEALED_STREAM_MAX_BYTES } from '../../core/protocol/limits.ts';
 import { MESSAGE_TYPE } from '../../core/protocol/message-type.ts';
 import type { MalformedReason } from '../../core/protocol/reason.ts';
-import { createStreamReader, type StreamReader } from '../../core/protocol/stream-message.ts';
+import { createStreamReader, type StreamProgress, type StreamReader } from '../../core/protocol/stream-message.ts';
+import { join, piecesOf, type Work } from '../../core/protocol/work.ts';
 import type { SealLabels } from '../judge.ts';
 
 const NO_BYTES = new Uint8Array(0);
+/** The most that a socket delivers at once. */
+const READ_BYTES = 64 * 1024;
 
 /** How a scanned message is to be labelled and encrypted when it is forwarded. */
 export interface ReleaseAs {
@@ -56,7 +64,7 @@ export abstract class StreamScan {
    * Receives the next bytes after the label. Returns true once the scan needs no more bytes. The scan may retain the
    * chunk, so the caller must not modify the chunk.
    */
-  abstract push(chunk: Uint8Array): boolean;
+  abstract push(chunk: Uint8Array): Work<boolean>;
 
   /** Returns the bytes received so far, unmodified. */
   abstract taken(): readonly Uint8Array[];
@@ -65,19 +73,10 @@ export abstract class StreamScan {
    * Returns the bytes to forward. The scan keeps no reference to them afterwards. Call this once, when the scan is
    * done.
    */
-  abstract release(as: ReleaseAs): Released;
+  abstract release(as: ReleaseAs): Work<Released>;
 
   /** Signals the end of the stream. */
-  end(): void {}
-
-  /**
-   * A scan that needs no more bytes may still have work left. This method does the next part of that work, and returns
-   * true if more remains. Call it once per turn of the event loop, so that other gossip is forwarded in between. Asking
-   * for the result earlier does all the remaining work at once.
-   */
-  advance(): boolean {
-    return false;
-  }
+  *end(): Work {}
 
   /** The exploit that would harm the receiver; undefined if none was found. */
   exploit(): ShieldReason | undefined {
@@ -142,9 +141,7 @@ export abstract class StreamScan {
    * Whether the message's own content shows that the message is complete. If so, it does not matter how the connection
    * ended.
    */
-  isWhole(): boolean {
-    return false;
-  }
+  isWhole?(): Work<boolean>;
 
   /**
    * Returns the part of a dskit packet that follows the label. Undefined if the message is not a dskit packet, or is
@@ -158,16 +155,6 @@ export abstract class StreamScan {
 /** Returns a result that forwards the bytes unchanged. */
 export function unchanged(bytes: readonly Uint8Array[]): Released {
   return { bytes, resealed: false, stripped: 0, dropped: 0 };
-}
-
-/** Concatenates the chunks. A single chunk is returned without copying. */
-export function concatenated(chunks: readonly Uint8Array[]): Uint8Array {
-  const [only] = chunks;
-  return chunks.length === 1 && only !== undefined ? only : Buffer.concat(chunks);
-}
-
-export function sizeOf(chunks: readonly Uint8Array[]): number {
-  return chunks.reduce((sum, { length }) => sum + length, 0);
 }
 
 /** The rules to apply when scanning a stream's message. A rule that is false or undefined does not apply. */
@@ -206,9 +193,8 @@ class MessageScan extends StreamScan {
     this.#of = new PlainScan({ ...rules, shield: false, quarantine: undefined });
   }
 
-  push(chunk: Uint8Array): boolean {
-    if (chunk.length === 0) return false;
-    if (!this.#started) {
+  push(chunk: Uint8Array): Work<boolean> {
+    if (!this.#started && chunk.length > 0) {
       this.#started = true;
       if (chunk[0] !== MESSAGE_TYPE.encrypt) this.#of = new PlainScan(this.#rules);
       else if (this.#rules.keyring !== undefined) this.#of = new SealedScan(this.#rules, this.#rules.keyring);
@@ -220,16 +206,12 @@ class MessageScan extends StreamScan {
     return this.#of.taken();
   }
 
-  release(as: ReleaseAs): Released {
+  release(as: ReleaseAs): Work<Released> {
     return this.#of.release(as);
   }
 
-  override end(): void {
-    this.#of.end();
-  }
-
-  override advance(): boolean {
-    return this.#of.advance();
+  override end(): Work {
+    return this.#of.end();
   }
 
   override exploit(): ShieldReason | undefined {
@@ -284,17 +266,18 @@ class PlainScan extends StreamScan {
     this.#wanted = this.#reader !== undefined;
   }
 
-  push(chunk: Uint8Array): boolean {
+  *push(chunk: Uint8Array): Work<boolean> {
     this.#first ??= chunk[0];
     if (this.#rules.releases) this.#chunks.push(chunk);
-    if (this.#shield !== undefined && !this.#clear) this.#note(this.#shield.push(chunk));
-    if (this.#reader !== undefined && this.#wanted) this.#follow(this.#reader.push(chunk));
+    if (this.#shield !== undefined && !this.#clear) this.#note(yield* this.#shield.push(chunk));
+    if (this.#reader !== undefined && this.#wanted) this.#follow(yield* this.#reader.push(chunk));
     return this.#exploit !== undefined || (this.#clear && !this.#wanted);
   }
 
-  override end(): void {
+  override *end(): Work {
     if (this.#shield !== undefined && !this.#clear && this.#exploit === undefined) this.#note(this.#shield.end());
     if (this.#reader !== undefined && this.#wanted) this.#follow(this.#reader.end());
+    yield 0;
   }
 
   taken(): readonly Uint8Array[] {
@@ -313,15 +296,15 @@ class PlainScan extends StreamScan {
     return this.#first === MESSAGE_TYPE.ping;
   }
 
-  release(): Released {
+  *release(): Work<Released> {
     const { quarantine, source, limits } = this.#rules;
     const chunks = this.#chunks;
     this.#chunks = [];
     this.#shield = undefined;
     this.#reader = undefined;
     if (quarantine === undefined || this.#isUser || !this.#whole) return unchanged(chunks);
-    const { message, stripped, dropped } = quarantinePushPull(
-      concatenated(chunks),
+    const { message, stripped, dropped } = yield* quarantinePushPull(
+      yield* join(chunks),
       quarantine,
       source,
       limits.decompressedBytes,
@@ -338,23 +321,17 @@ class PlainScan extends StreamScan {
     return createStreamReader({ userMessage }, { userBytes: userStateBytes, expandedBytes: decompressedBytes });
   }
 
-  #note({ state, reason }: ReturnType<StreamShield['push']>): void {
+  #note({ state, reason }: StreamShieldState): void {
     this.#announcedBytes = this.#shield?.announcedBytes() ?? 0;
     if (state === 'clear') this.#clear = true;
     else if (state === 'exploit') this.#exploit = reason;
   }
 
-  #follow({ state }: ReturnType<StreamReader['push']>): void {
+  #follow({ state }: StreamProgress): void {
     this.#whole = state === 'done';
     this.#wanted = state === 'reading' || (state === 'body' && !this.#isUser);
   }
 }
-
-/**
- * How many decrypted bytes are scanned in one turn of the event loop. Decompressing 5 MB at once can take half a
- * second, which is as long as memberlist waits for a ping's response.
- */
-const SLICE_BYTES = 64 * 1024;
 
 /**
  * Scans an encrypted message (`10 len32 ciphertext`), which must be complete before it can be decrypted. A message that
@@ -367,8 +344,8 @@ class SealedScan extends StreamScan {
   #bytes = 0;
   #frameBytes: number | undefined;
   #inner: PlainScan | undefined;
-  /** The decrypted bytes that `#inner` has not received yet. */
-  #unscanned: Uint8Array = NO_BYTES;
+  /** Any bytes that were received after the encrypted message. */
+  #after: Uint8Array = NO_BYTES;
   #opened: OpenedSeal | undefined;
   #sealed: SealOutcome | undefined;
   #exploit: ShieldReason | undefined;
@@ -379,16 +356,16 @@ class SealedScan extends StreamScan {
     this.#keyring = keyring;
   }
 
-  push(chunk: Uint8Array): boolean {
+  *push(chunk: Uint8Array): Work<boolean> {
     this.#chunks.push(chunk);
     this.#bytes += chunk.length;
-    this.#frameBytes ??= sealedStreamBytes(this.#chunks.length === 1 ? chunk : concatenated(this.#chunks));
+    this.#frameBytes ??= sealedStreamBytes(yield* join(this.#chunks));
     if (this.#frameBytes === undefined) return false;
     // Every member rejects a frame that announces more than the maximum size (memberlist net.go `decryptRemoteState`),
     // so stop scanning such a frame.
     if (this.#frameBytes > SEALED_STREAM_MAX_BYTES + SEALED_STREAM_HEADER_BYTES) return true;
     if (this.#bytes < this.#frameBytes) return false;
-    this.#open();
+    yield* this.#open();
     return true;
   }
 
@@ -396,17 +373,12 @@ class SealedScan extends StreamScan {
     return this.#chunks;
   }
 
-  override advance(): boolean {
-    if (this.#scanNext(SLICE_BYTES)) this.#finished();
-    return this.#unscanned.length > 0;
-  }
-
   override exploit(): ShieldReason | undefined {
-    return this.#exploit ?? this.#finished()?.exploit();
+    return this.#exploit ?? this.#inner?.exploit();
   }
 
   override announcedBytes(): number {
-    return this.#finished()?.announcedBytes() ?? 0;
+    return this.#inner?.announcedBytes() ?? 0;
   }
 
   override needsBytes(): number {
@@ -425,11 +397,13 @@ class SealedScan extends StreamScan {
     return this.#inner?.isProbe() ?? false;
   }
 
-  release({ form }: ReleaseAs): Released {
+  *release({ form }: ReleaseAs): Work<Released> {
     const opened = this.#opened;
-    const inner = this.#finished()?.release();
+    const inner = this.#inner && (yield* this.#inner.release());
     const chunks = this.#chunks;
+    const after = this.#after;
     this.#chunks = [];
+    this.#after = NO_BYTES;
     this.#inner = undefined;
     if (opened === undefined || inner === undefined) return unchanged(chunks);
     const { bytes, stripped, dropped } = inner;
@@ -439,42 +413,26 @@ class SealedScan extends StreamScan {
     const isSameSeal = target === opened.form && (target === 'empty' || label === releaseLabel);
     if (stripped + dropped === 0 && isSameSeal) return unchanged(chunks);
     const aad = target === 'label' ? releaseLabel : NO_BYTES;
-    const sealed = sealStream(this.#keyring, concatenated(bytes), aad, opened.version, opened.key);
-    const after = concatenated(chunks).subarray(this.#frameBytes);
+    const sealed = yield* sealStreamInSteps(this.#keyring, yield* join(bytes), aad, opened.version, opened.key);
     return { bytes: after.length === 0 ? [sealed] : [sealed, after], resealed: true, stripped, dropped };
   }
 
-  /** Scans up to `maxBytes` more of the decrypted message. Returns true if the rest needs no scanning. */
-  #scanNext(maxBytes: number): boolean {
-    if (this.#inner === undefined || this.#unscanned.length === 0) return true;
-    const slice = this.#unscanned.subarray(0, maxBytes);
-    this.#unscanned = slice.length < this.#unscanned.length ? this.#unscanned.subarray(slice.length) : NO_BYTES;
-    const isDone = this.#inner.push(slice);
-    if (this.#unscanned.length === 0) this.#inner.end();
-    return isDone;
-  }
-
-  /** Returns the scan of the decrypted message, after passing it all remaining bytes. */
-  #finished(): PlainScan | undefined {
-    this.#scanNext(this.#unscanned.length);
-    return this.#inner;
-  }
-
-  #open(): void {
+  *#open(): Work {
     const { label, releaseLabel, shield } = this.#rules;
-    const frame = concatenated(this.#chunks);
-    const opened = openSealedStream(this.#keyring, frame, label, releaseLabel);
+    const frame = yield* join(this.#chunks);
+    // Views of the frame replace the chunks, so that the bytes are held only once.
+    this.#chunks = piecesOf(frame, READ_BYTES);
+    this.#after = frame.subarray(this.#frameBytes);
+    const opened = yield* openSealedStreamInSteps(this.#keyring, frame, label, releaseLabel);
     if (opened.ok) {
       const { plain, ...seal } = opened.value;
       this.#opened = { keyring: this.#keyring, ...seal };
       this.#sealed = seal.form;
       this.#inner = new PlainScan(this.#rules);
-      this.#unscanned = plain;
-      this.advance();
+      yield* this.#inner.push(plain);
+      yield* this.#inner.end();
     } else if (shield && (opened.reason === 'plaintext_empty' || opened.reason === 'padding')) {
       this.#exploit = 'shield_empty_plaintext';
     } else if (opened.reason === 'no_key') this.#sealed = 'no_key';
-    // Keep the joined buffer, so that `release` does not have to concatenate the chunks again.
-    this.#chunks = [frame];
   }
 }

@@ -1,4 +1,5 @@
 /** What inspect makes of captures that are made byte by byte: tables, findings, problems, notes. */
+
 import fc from 'fast-check';
 import t from 'tap';
 import { parsePorts } from '../../../src/commands/inspect/inspect.ts';
@@ -9,6 +10,7 @@ import { encodeKvPair } from '../../../src/core/protocol/dskit-ring.ts';
 import { createKeyring, sealPacket, sealStream } from '../../../src/core/protocol/encryption.ts';
 import { encodeErrorFrame, encodeMessage } from '../../../src/core/protocol/messages.ts';
 import { encodeCompound } from '../../../src/core/protocol/packet.ts';
+import { finish } from '../../../src/core/protocol/work.ts';
 import { encodeKvRun } from '../../core/protocol/wire-kit.ts';
 import { containing, lacks, matches, throws } from '../../matches.ts';
 import { PROPERTY } from '../../property.ts';
@@ -89,7 +91,7 @@ t.test('flows, labels, members and decoded frames', async (t) => {
 
 t.test('dskit: pairs out of packets and of states, digests', async (t) => {
   const pair = { key: 'ring', value: Buffer.from('x'), codec: 'other', deleted: false, updateTimeMs: 0 };
-  const user = Buffer.concat([Uint8Array.of(8), encodeKvPair(pair)]);
+  const user = Buffer.concat([Uint8Array.of(8), finish(encodeKvPair(pair))]);
   const run = encodeKvRun([{ ...pair, key: 'state' }]);
   const { report } = inspected(
     capture(

@@ -1,7 +1,7 @@
 import t from 'tap';
 import { mergeWarningsOf } from '../../../src/control/fence/merge-findings.ts';
 import { createGossipView } from '../../../src/core/gossip/view.ts';
-import { alive, frame, row, START_MS } from '../../core/gossip/frames.ts';
+import { alive, frame, recordPair, row, START_MS } from '../../core/gossip/frames.ts';
 import { ringPair } from '../../core/gossip/merged-ring.ts';
 import { fedFence } from '../../report/admin/overview/fed-fence.ts';
 import { changed, fenceState } from './state-kit.ts';
@@ -53,7 +53,7 @@ t.test(
       const fence = changed(fed, { adoption: { own: { has: (one) => one === '192.0.2.9', port: 7946 } } });
       for (const _ of [1, 2, 3]) {
         fed.pass(GRACE_MS);
-        fed.inspection.gossip?.kv(frame({ atMs: fed.context.now() }), ringPair(id, address, fed.context.now()));
+        recordPair(fed.inspection.gossip, frame({ atMs: fed.context.now() }), ringPair(id, address, fed.context.now()));
       }
       t.strictSame(
         mergeWarningsOf(fence, fed.context.now()).map(({ name }) => name),

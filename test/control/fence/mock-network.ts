@@ -1,4 +1,5 @@
 /** A pod's network in memory, with mock members and mock admin APIs. It opens no real socket. */
+
 import type { Socket as DatagramSocket } from 'node:dgram';
 import { EventEmitter } from 'node:events';
 import type { Socket } from 'node:net';
@@ -13,6 +14,7 @@ import {
   type PushPullNode,
 } from '../../../src/core/protocol/messages.ts';
 import { createStreamReader } from '../../../src/core/protocol/stream-message.ts';
+import { finish } from '../../../src/core/protocol/work.ts';
 import type { Endpoint } from '../../../src/proxy/contract.ts';
 import type { Network } from '../../../src/proxy/network.ts';
 import { row } from '../../core/gossip/frames.ts';
@@ -183,6 +185,6 @@ function splitLabel(frame: Uint8Array): { label: string; body: Uint8Array } {
 
 function rowsOf(pushPull: Uint8Array): PushPullNode[] {
   const rows: PushPullNode[] = [];
-  createStreamReader({ node: (one) => void rows.push(structuredClone(one)) }, STREAM_LIMITS).push(pushPull);
+  finish(createStreamReader({ node: (one) => void rows.push(structuredClone(one)) }, STREAM_LIMITS).push(pushPull));
   return rows;
 }

@@ -1,4 +1,5 @@
 /** What a gateway's fence reports about a member that sends a different cluster label before it has a fence. */
+
 import t, { type Test } from 'tap';
 import { foreignAddressesIn } from '../../../src/control/adoption/stage-guard.ts';
 import { mergeWarningsOf } from '../../../src/control/fence/merge-findings.ts';
@@ -9,7 +10,7 @@ import { PodDirectory } from '../../../src/core/gossip/merge/pod-directory.ts';
 import { adoptionOf } from '../../../src/report/admin/adoption.ts';
 import type { RingOverview } from '../../../src/report/admin/overview/model.ts';
 import { overviewOf } from '../../../src/report/admin/overview/overview.ts';
-import { alive, appFrame, foreignFrame, frame, row } from '../../core/gossip/frames.ts';
+import { alive, appFrame, foreignFrame, frame, recordPair, row } from '../../core/gossip/frames.ts';
 import { listPod } from '../../core/gossip/merge/list-pod.ts';
 import { ringPair } from '../../core/gossip/merged-ring.ts';
 import { matches } from '../../matches.ts';
@@ -56,7 +57,7 @@ async function warmFence(t: Test, stage = 'enforce') {
     join(name: string, instanceId = name) {
       const source = frame({ atMs: pod.clock.now(), labelState: 'own' });
       gossip.message(source, alive(name, ADDRESS));
-      gossip.kv(source, ringPair(instanceId, ADDRESS, pod.clock.wallNow() - (pod.clock.wallNow() % 1_000)));
+      recordPair(gossip, source, ringPair(instanceId, ADDRESS, pod.clock.wallNow() - (pod.clock.wallNow() % 1_000)));
     },
     /** The outputs that call the member foreign. */
     async accusers(): Promise<string[]> {

@@ -6,6 +6,7 @@ import type { FrameSource } from '../../../src/core/gossip/gossip.ts';
 import type { GossipView } from '../../../src/core/gossip/view.ts';
 import { resolveFence } from '../../../src/inputs/config/resolve.ts';
 import { configSchema } from '../../../src/inputs/config/schema.ts';
+import { recordPair } from '../../core/gossip/frames.ts';
 import { alive, BASE, ringPair } from '../../core/gossip/merged-ring.ts';
 import { dnsRow, row, situation } from '../adoption/readiness/evidence-rows.ts';
 import { createFence } from './fence-kit.ts';
@@ -28,7 +29,7 @@ async function restingFence(t: Test) {
       nowMs += TICK_MS;
       gossip.frame(from(), undefined);
       gossip.message(from(), alive('a-2', 2));
-      gossip.kv(from(), ringPair('a-2', '10.0.0.2', 1_000 * Math.floor(nowMs / 1_000)));
+      recordPair(gossip, from(), ringPair('a-2', '10.0.0.2', 1_000 * Math.floor(nowMs / 1_000)));
       return fence.rest.beginScan();
     }).length;
   gossip.tableRead(from(), { header: { join: false }, names: ['a-2'] });
@@ -50,7 +51,7 @@ const STRANGER = {
 
 const NEWS: Record<string, Event> = {
   'a new member': ({ gossip, from }) => gossip.message(from(), alive('a-3', 3)),
-  'a new instance': ({ gossip, from }) => gossip.kv(from(), ringPair('second', '10.0.0.2')),
+  'a new instance': ({ gossip, from }) => recordPair(gossip, from(), ringPair('second', '10.0.0.2')),
   'another label from a member': ({ gossip, from }) => gossip.frame({ ...from(), labelState: 'own' }, undefined),
   'a foreign label': ({ gossip, from }) => gossip.frame({ ...from(), ...STRANGER }, undefined),
   'a rejection': ({ fence, from }) =>
@@ -69,7 +70,7 @@ for (const [name, happen] of Object.entries(NEWS)) {
 
 const TROUBLES: Record<string, Event> = {
   'a suspect': ({ gossip, from }) => gossip.message(from(), { type: 'suspect', Incarnation: 1, Node: 'a-2', From: '' }),
-  'an outsider in its grace period': ({ gossip, from }) => gossip.kv(from(), ringPair('other', '10.9.9.9')),
+  'an outsider in its grace period': ({ gossip, from }) => recordPair(gossip, from(), ringPair('other', '10.9.9.9')),
   'a step that auto waits for': ({ fence }) => fence.adoption.machine.setAuto(true, false),
 };
 for (const [name, happen] of Object.entries(TROUBLES)) {

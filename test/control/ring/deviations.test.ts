@@ -1,4 +1,5 @@
 /** Which hash ring instances and advertised addresses a fence reports, given the members that it knows. */
+
 import t from 'tap';
 import type { Evidence } from '../../../src/control/adoption/readiness/evidence.ts';
 import { MemberAddresses } from '../../../src/control/fence/member-addresses.ts';
@@ -9,7 +10,7 @@ import { otherProtocolOf, wrongAddressesOf } from '../../../src/control/ring/hea
 import { partitionFactsOf } from '../../../src/control/ring/partition-facts.ts';
 import type { GossipView } from '../../../src/core/gossip/view.ts';
 import { RING_CODEC } from '../../../src/core/protocol/dskit-ring.ts';
-import { addressBytes, frame, ping } from '../../core/gossip/frames.ts';
+import { addressBytes, frame, ping, recordPair } from '../../core/gossip/frames.ts';
 import { partition, partitionPair, ringDesc } from '../../core/gossip/ring-desc-fixture.ts';
 import { matches } from '../../matches.ts';
 import { fedFence } from '../../report/admin/overview/fed-fence.ts';
@@ -34,7 +35,7 @@ function kindOf(fence: FenceState, id: string, ip: string): string | undefined {
   const atMs = fence.context.now();
   const value = ringDesc([{ id, address: `${ip}:9095`, zone: '', timestamp: Math.floor(atMs / 1_000) }]);
   const pair = { key: 'collectors/ring', value, codec: RING_CODEC, deleted: false, updateTimeMs: 0 };
-  fence.inspection.gossip?.kv(frame({ atMs }), pair);
+  recordPair(fence.inspection.gossip, frame({ atMs }), pair);
   return suspectInstancesOf(fence).find((instance) => instance.id === id)?.kind;
 }
 
@@ -177,7 +178,7 @@ t.test("a ring's report has its partition rings, its suspect instances and the k
   const source = frame({ atMs: fed.context.now(), kind: 'stream' });
   const other = { key: 'tracker', codec: 'replicaDesc', value: Uint8Array.of(1), deleted: false, updateTimeMs: 0 };
   for (const pair of [partitionPair({ partitions: [partition(1)] }), other, { ...other, key: 'old', deleted: true }])
-    fed.inspection.gossip?.kv(source, pair);
+    recordPair(fed.inspection.gossip, source, pair);
   kindOf(fence, 'ingester-7', OUTSIDE);
   matches(t, await ringsOf([fence]).of(fence.config).report(), {
     suspectInstances: [{ id: 'ingester-7' }],

@@ -1,9 +1,10 @@
 /** Which hash ring instances have lost their member, and how long they may take to return. */
+
 import t from 'tap';
 import { orphansOf } from '../../../src/control/ring/health-problems.ts';
 import { gracePeriodS, type ListedHashRing, RESTART_MAX_S, withoutMember } from '../../../src/control/ring/orphans.ts';
 import { RING_CODEC } from '../../../src/core/protocol/dskit-ring.ts';
-import { alive, dead, frame } from '../../core/gossip/frames.ts';
+import { alive, dead, frame, recordPair } from '../../core/gossip/frames.ts';
 import { ringDesc } from '../../core/gossip/ring-desc-fixture.ts';
 import { matches } from '../../matches.ts';
 import { fedFence } from '../../report/admin/overview/fed-fence.ts';
@@ -63,7 +64,7 @@ t.test("an instance is an orphan once gossip still lists it well after its membe
         },
       ]);
       const pair = { key: 'collectors/ring', value, codec: RING_CODEC, deleted: false, updateTimeMs: 0 };
-      fed.inspection.gossip?.kv(frame({ atMs: fed.context.now() }), pair);
+      recordPair(fed.inspection.gossip, frame({ atMs: fed.context.now() }), pair);
       return orphansOf(fed);
     };
     fed.hear(alive(name, '10.0.0.7'));

@@ -10,6 +10,7 @@ import {
   encodePushPull,
   type PushPullNode,
 } from '../../../src/core/protocol/messages.ts';
+import { finish } from '../../../src/core/protocol/work.ts';
 import { matches } from '../../matches.ts';
 import { alive, appFrame, foreignFrame, frame, ping, row, START_MS } from './frames.ts';
 
@@ -26,13 +27,14 @@ function listenFence() {
   });
   return {
     found: (nowMs = DUE_MS) => view.advertisedPort?.pastFence(nowMs),
-    packet: (source: FrameSource, bytes = encodeMessage(ping('app'))) => inspectPacket(view, source, bytes, undefined),
+    packet: (source: FrameSource, bytes = encodeMessage(ping('app'))) =>
+      finish(inspectPacket(view, source, bytes, undefined)),
     /** The app's answer to a push/pull, unless `change` says otherwise. */
     table(nodes: PushPullNode[], change: Partial<FrameSource> = {}, cutBytes = 0) {
       const inspection = createStreamInspection(view, frame({ kind: 'stream', answer: true, ...change }), undefined);
       const bytes = encodePushPull({ join: true, nodes, userState: new Uint8Array(0) });
-      inspection.push(bytes.subarray(0, bytes.length - cutBytes));
-      inspection.end(true);
+      finish(inspection.push(bytes.subarray(0, bytes.length - cutBytes)));
+      finish(inspection.end(true));
     },
   };
 }

@@ -5,6 +5,7 @@ import { createStreamInspection } from '../../../src/core/gossip/read-gossip.ts'
 import { createGossipView } from '../../../src/core/gossip/view.ts';
 import { COMPRESS_ALGORITHM, compressMessage } from '../../../src/core/protocol/codec/compression.ts';
 import { encodePushPull } from '../../../src/core/protocol/messages.ts';
+import { finish } from '../../../src/core/protocol/work.ts';
 import { appFrame, frame, row, START_MS } from './frames.ts';
 
 const MIB = 2 ** 20;
@@ -16,7 +17,7 @@ t.test("the size is that of the app's own last push/pull, and is known from its 
   const pushPull = (bytes: number) =>
     encodePushPull({ join: false, nodes: [row('a')], userState: new Uint8Array(bytes) });
   const read = (source: FrameSource, message: Uint8Array) =>
-    createStreamInspection(view, { ...source, kind: 'stream' }, undefined).push(message.subarray(0, 200));
+    finish(createStreamInspection(view, { ...source, kind: 'stream' }, undefined).push(message.subarray(0, 200)));
   read(frame(), pushPull(9_000));
   t.equal(view.appStateSize(), undefined, "a peer's claim does not count");
   read(appFrame(), pushPull(5_000));

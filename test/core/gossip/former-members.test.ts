@@ -1,9 +1,10 @@
 /** Our own dead members and instances raise no suspicion of a merge, and hide no foreigner. */
+
 import t from 'tap';
 import { suspectInstancesOf } from '../../../src/control/ring/deviations.ts';
 import { createGossipView, type GossipViewOptions } from '../../../src/core/gossip/view.ts';
 import { fenceState } from '../../control/fence/state-kit.ts';
-import { alive, dead, foreignFrame, frame, START_MS, suspect } from './frames.ts';
+import { alive, dead, foreignFrame, frame, recordPair, START_MS, suspect } from './frames.ts';
 import { otherPods, podAt } from './merge/pods.ts';
 import { ringPair } from './merged-ring.ts';
 
@@ -26,7 +27,8 @@ function scene(change: Partial<GossipViewOptions> = {}) {
   return {
     gossip,
     hear,
-    beat: (id: string, address: string, beatMs = atMs) => gossip.kv(frame({ atMs }), ringPair(id, address, beatMs)),
+    beat: (id: string, address: string, beatMs = atMs) =>
+      recordPair(gossip, frame({ atMs }), ringPair(id, address, beatMs)),
     table: () => gossip.tableRead(frame({ atMs }), { header: { join: false }, names: [] }),
     claim: (name: string, address: string) => gossip.message(foreignFrame('dev', { atMs }), alive(name, address)),
     /** The warnings and the odd instances, some minutes later. */

@@ -1,7 +1,10 @@
 /** Frames and messages for the tests of the ring. */
 
 import type { FrameSource } from '../../../src/core/gossip/gossip.ts';
+import type { GossipView } from '../../../src/core/gossip/view.ts';
+import type { KvPair } from '../../../src/core/protocol/dskit-ring.ts';
 import { type MessageOf, NODE_STATE, type PushPullNode } from '../../../src/core/protocol/messages.ts';
+import { finish } from '../../../src/core/protocol/work.ts';
 
 export const START_MS = 1_000_000;
 export const VSN = Uint8Array.of(1, 5, 2, 2, 5, 4);
@@ -75,4 +78,8 @@ export function row(
     State: NODE_STATE[state],
     ...change,
   };
+}
+
+export function recordPair(gossip: GossipView | undefined, source: FrameSource, pair: KvPair): void {
+  if (gossip !== undefined) finish(gossip.kv(source, pair));
 }

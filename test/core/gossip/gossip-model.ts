@@ -17,6 +17,7 @@ import {
   type PushPullNode,
 } from '../../../src/core/protocol/messages.ts';
 import { decodePacket, encodeCompound } from '../../../src/core/protocol/packet.ts';
+import { finish } from '../../../src/core/protocol/work.ts';
 
 export const TICK_MS = 500;
 const SUSPICION_MS = 6_000;
@@ -345,17 +346,17 @@ export class World {
       label: Buffer.from(label ?? ''),
     };
     if (kind === 'packet') {
-      inspectPacket(fence.ring, source, bytes, undefined);
+      finish(inspectPacket(fence.ring, source, bytes, undefined));
     } else {
       const inspection = createStreamInspection(fence.ring, source, undefined);
-      inspection.push(bytes);
-      inspection.end(true);
+      finish(inspection.push(bytes));
+      finish(inspection.end(true));
     }
     if (rejected) return undefined;
     if (!fence.quarantine) return bytes;
     const set = createQuarantine(fence.ring.quarantineRules(this.nowMs));
     return kind === 'packet'
-      ? quarantinePacket(bytes, set, source).packet
-      : quarantinePushPull(bytes, set, source).message;
+      ? finish(quarantinePacket(bytes, set, source)).packet
+      : finish(quarantinePushPull(bytes, set, source)).message;
   }
 }

@@ -1,9 +1,10 @@
 /** Instances with a wrong address, and instance IDs that several processes use. */
+
 import t from 'tap';
 import { OVERWRITES } from '../../../src/core/gossip/duplicate-ids.ts';
 import { createGossipView } from '../../../src/core/gossip/view.ts';
 import { withWrongAddress } from '../../../src/core/gossip/wrong-instance-addresses.ts';
-import { alive, frame, START_MS } from './frames.ts';
+import { alive, frame, recordPair, START_MS } from './frames.ts';
 import { ringPair } from './merged-ring.ts';
 
 function ring(...members: string[]) {
@@ -15,7 +16,7 @@ function ring(...members: string[]) {
     /** After 5 s, gossip brings a heartbeat. By default it is new. */
     beat(id: string, address: string, writtenMs?: number) {
       atMs += 5_000;
-      gossip.kv(frame({ atMs }), ringPair(id, address, writtenMs ?? atMs));
+      recordPair(gossip, frame({ atMs }), ringPair(id, address, writtenMs ?? atMs));
     },
     duplicates: (afterMs = 0) => gossip.duplicateIds(atMs + afterMs),
     wrong: (afterMs = 0) =>

@@ -1,8 +1,10 @@
 /** Joins as a gossip view reads them from the wire. */
+
 import type { FrameSource } from '../../../src/core/gossip/gossip.ts';
 import { createStreamInspection } from '../../../src/core/gossip/read-gossip.ts';
 import type { GossipView } from '../../../src/core/gossip/view.ts';
 import { encodePushPull, type PushPullNode } from '../../../src/core/protocol/messages.ts';
+import { finish } from '../../../src/core/protocol/work.ts';
 import { frame, row } from './frames.ts';
 
 export const BALANCER = '10.0.1.254';
@@ -18,8 +20,8 @@ export function pushPull(
 ): void {
   const source = frame({ kind: 'stream', labelState: 'none', peer: { address, port: 7946 }, ...change });
   const inspection = createStreamInspection(ring, source, undefined);
-  inspection.push(encodePushPull({ join, nodes, userState: new Uint8Array(0) }));
-  inspection.end(true);
+  finish(inspection.push(encodePushPull({ join, nodes, userState: new Uint8Array(0) })));
+  finish(inspection.end(true));
 }
 
 /** The app has just started, and finds the member `one` behind the address. */

@@ -1,4 +1,5 @@
 /** memberlist's own rules for what gossip says of members. */
+
 import t from 'tap';
 import { NO_ADDRESS_RULES } from '../../../src/core/gossip/address-rules.ts';
 import {
@@ -14,7 +15,7 @@ import { createIdentity, parseCidr } from '../../../src/core/policy/admission.ts
 import { RING_CODEC } from '../../../src/core/protocol/dskit-ring.ts';
 import { NODE_META_MAX_BYTES } from '../../../src/core/protocol/limits.ts';
 import { matches } from '../../matches.ts';
-import { addressBytes, alive, dead, foreignFrame, frame, row, START_MS, suspect } from './frames.ts';
+import { addressBytes, alive, dead, foreignFrame, frame, recordPair, row, START_MS, suspect } from './frames.ts';
 import { mergedRing } from './merged-ring.ts';
 import { ringDesc } from './ring-desc-fixture.ts';
 
@@ -341,7 +342,7 @@ t.test('members and instances are held against other rules at once', async (t) =
   const value = ringDesc([{ id: 'i-1', address: '192.0.2.7:80', zone: '', timestamp: START_MS / 1_000 }]);
   ring.message(frame(), alive('a-1', '10.0.0.1'));
   ring.message(frame(), alive('b-1', '192.0.2.1'));
-  ring.kv(frame(), { key: 'ring', value, codec: RING_CODEC, deleted: false, updateTimeMs: 0 });
+  recordPair(ring, frame(), { key: 'ring', value, codec: RING_CODEC, deleted: false, updateTimeMs: 0 });
   const outside = () =>
     ring
       .warnings(START_MS + 1)

@@ -5,7 +5,8 @@ import { createGossipView, type GossipView } from '../../../src/core/gossip/view
 import { encodeProto } from '../../../src/core/protocol/codec/protobuf.ts';
 import { encodeSnappy } from '../../../src/core/protocol/codec/snappy.ts';
 import type { KvPair } from '../../../src/core/protocol/dskit-ring.ts';
-import { START_MS } from './frames.ts';
+import { finish } from '../../../src/core/protocol/work.ts';
+import { recordPair, START_MS } from './frames.ts';
 
 export const BASE: FrameSource = {
   atMs: START_MS,
@@ -45,7 +46,7 @@ export function ringPair(id = 'ingester-1', address = '10.0.0.1', beatMs = START
     [1, id],
     [2, instance],
   ]);
-  const value = encodeSnappy(encodeProto([[1, entry]]));
+  const value = finish(encodeSnappy(encodeProto([[1, entry]])));
   return { key: 'collectors/ring', codec: 'ringDesc', deleted: false, updateTimeMs: 0, value };
 }
 
@@ -80,6 +81,6 @@ export function mergedRing(): GossipView {
   ring.pushPull(green, { nodes: 1, userStateBytes: 0, join: true });
   ring.node(green, { ...foreigner, Name: foreigner.Node, State: 0 });
   ring.message({ ...BASE, atMs: START_MS + 2_000 }, foreigner);
-  ring.kv({ ...BASE, transport: 'dskit', atMs: START_MS + 2_000 }, ringPair());
+  recordPair(ring, { ...BASE, transport: 'dskit', atMs: START_MS + 2_000 }, ringPair());
   return ring;
 }

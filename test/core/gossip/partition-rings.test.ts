@@ -1,4 +1,5 @@
 /** Partition rings from gossip to the view, and quarantine's indifference to them. */
+
 import t from 'tap';
 import type { FrameSource } from '../../../src/core/gossip/gossip.ts';
 import { KV_SILENT_MS } from '../../../src/core/gossip/instances.ts';
@@ -9,8 +10,9 @@ import { createGossipView } from '../../../src/core/gossip/view.ts';
 import type { PartitionRingDesc } from '../../../src/core/protocol/dskit-partitions.ts';
 import { encodeKvPair, type KvPair } from '../../../src/core/protocol/dskit-ring.ts';
 import { encodeMessage, encodePushPull } from '../../../src/core/protocol/messages.ts';
+import { finish } from '../../../src/core/protocol/work.ts';
 import { encodeKvRun } from '../protocol/wire-kit.ts';
-import { frame, row, START_MS } from './frames.ts';
+import { frame, recordPair, row, START_MS } from './frames.ts';
 import { ringPair } from './merged-ring.ts';
 import { owner, partition, partitionPair } from './ring-desc-fixture.ts';
 
@@ -28,7 +30,7 @@ function createView() {
     view,
     hear(writer: keyof typeof WRITERS, desc: Partial<PartitionRingDesc>, afterMs = 0, change: Partial<KvPair> = {}) {
       const source = frame({ transport: 'dskit', atMs: START_MS + afterMs, ...WRITERS[writer] });
-      view.kv(source, { ...partitionPair(desc), ...change });
+      recordPair(view, source, { ...partitionPair(desc), ...change });
     },
     ring: () => view.partitionRings()[0],
   };
@@ -107,14 +109,12 @@ t.test("quarantine strips a foreign member's instance, and leaves its partition 
   for (const direction of ['inbound', 'outbound'] as const) {
     const source = frame({ transport: 'dskit', direction });
     for (const pair of pairs) {
-      const packet = encodeMessage({ type: 'user', data: encodeKvPair(pair) });
-      t.equal(quarantinePacket(packet, set, source).packet, packet);
+      const packet = encodeMessage({ type: 'user', data: finish(encodeKvPair(pair)) });
+      t.equal(finish(quarantinePacket(packet, set, source)).packet, packet);
     }
     const userState = encodeKvRun([ringPair(foreign.name, foreign.address), ...pairs]);
-    const { message, stripped } = quarantinePushPull(
-      encodePushPull({ join: false, nodes: [row('a')], userState }),
-      set,
-      source,
+    const { message, stripped } = finish(
+      quarantinePushPull(encodePushPull({ join: false, nodes: [row('a')], userState }), set, source),
     );
     t.ok(stripped > 0);
     t.ok(Buffer.from(message ?? []).includes(Buffer.from(encodeKvRun(pairs))));

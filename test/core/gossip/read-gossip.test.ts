@@ -1,4 +1,5 @@
 /** What packets and streams tell the ring, what people are shown of them, and what inspection may skip. */
+
 import fc from 'fast-check';
 import t from 'tap';
 import type { FrameSource } from '../../../src/core/gossip/gossip.ts';
@@ -21,13 +22,14 @@ import { encodeKvPair } from '../../../src/core/protocol/dskit-ring.ts';
 import {
   createKeyring,
   type Keyring,
-  openSealedPacket,
-  openSealedStream,
+  openSealedPacketInSteps,
+  openSealedStreamInSteps,
   sealPacket,
   sealStream,
 } from '../../../src/core/protocol/encryption.ts';
 import { encodeFencePing, encodeMessage, encodePushPull, type Message } from '../../../src/core/protocol/messages.ts';
 import { addCrc, encodeCompound } from '../../../src/core/protocol/packet.ts';
+import { finish } from '../../../src/core/protocol/work.ts';
 import { matches } from '../../matches.ts';
 import { chunked, PROPERTY } from '../../property.ts';
 import { encodeKvRun, encodeUserStream } from '../protocol/wire-kit.ts';
@@ -41,7 +43,7 @@ const newRing = () =>
     graceMs: 0,
     proven: () => false,
   });
-const opener = (open: typeof openSealedPacket, keyring: Keyring | undefined): OpenFrame | undefined =>
+const opener = (open: typeof openSealedPacketInSteps, keyring: Keyring | undefined): OpenFrame | undefined =>
   keyring && ((source, sealed) => open(keyring, sealed, source.label));
 /** With its excerpt asked for. */
 function inspected(
@@ -51,7 +53,9 @@ function inspected(
   keyring: Keyring | undefined,
   maxBytes?: number,
 ) {
-  const { excerpt, ...outcome } = inspectPacket(ring, source, bytes, opener(openSealedPacket, keyring), maxBytes);
+  const { excerpt, ...outcome } = finish(
+    inspectPacket(ring, source, bytes, opener(openSealedPacketInSteps, keyring), maxBytes),
+  );
   return { ...outcome, excerpt: excerpt() };
 }
 const names = (ring: ReturnType<typeof newRing>) => ring.members(START_MS).map(({ name }) => name);
@@ -161,7 +165,7 @@ t.test('encrypted packets', async (t) => {
 
 t.test("dskit's pairs, on dskit's transport", async (t) => {
   const pair = { key: 'collectors/ring', value: Uint8Array.of(1), codec: 'x', deleted: false, updateTimeMs: 0 };
-  const packet = encodeMessage({ type: 'user', data: encodeKvPair(pair) });
+  const packet = encodeMessage({ type: 'user', data: finish(encodeKvPair(pair)) });
   const ring = newRing();
   t.equal(inspected(ring, frame({ transport: 'dskit' }), packet, undefined).excerpt, 'kv collectors/ring');
   const garbage = encodeMessage({ type: 'user', data: Uint8Array.of(0xff, 0xff) });
@@ -221,9 +225,9 @@ interface Read {
 
 function read(chunks: readonly Uint8Array[], { source = STREAM, keyring, budget, complete = true }: Read = {}) {
   const ring = newRing();
-  const inspection = createStreamInspection(ring, source, opener(openSealedStream, keyring), budget);
-  const wanted = chunks.map((chunk) => inspection.push(chunk));
-  const { excerpt, ...rest } = inspection.end(complete);
+  const inspection = createStreamInspection(ring, source, opener(openSealedStreamInSteps, keyring), budget);
+  const wanted = chunks.map((chunk) => finish(inspection.push(chunk)));
+  const { excerpt, ...rest } = finish(inspection.end(complete));
   const outcome = { ...rest, excerpt: excerpt() };
   return { ring, wanted, outcome, names: ring.members(START_MS).map(({ name }) => name) };
 }
@@ -266,7 +270,7 @@ t.test('any chunking gives one result', async (t) => {
       sealStream(STREAM_KEYS, compressMessage(whole, 0), new Uint8Array(0), 0, 0),
       { source: DSKIT, keyring: STREAM_KEYS },
     ],
-    [encodeUserStream(encodeKvPair(pair)), { source: DSKIT }],
+    [encodeUserStream(finish(encodeKvPair(pair))), { source: DSKIT }],
     [encodeMessage(ping('a', 'b')), {}],
     [encodeMessage({ type: 'err', Error: 'remote' }), {}],
   ];
@@ -291,16 +295,16 @@ t.test("dskit's pairs: of the user state, and streamed", async (t) => {
     source: DSKIT,
   });
   matches(t, broken.outcome, { messages: 2, failures: [{ reason: 'truncated' }] });
-  const user = read([encodeUserStream(encodeKvPair(pair))], { source: DSKIT });
+  const user = read([encodeUserStream(finish(encodeKvPair(pair)))], { source: DSKIT });
   matches(t, user.ring.instances(START_MS).keys, [{ key: 'collectors/ring' }]);
   t.equal(user.outcome.excerpt, 'user 24 bytes | kv collectors/ring');
   const garbage = read([encodeUserStream(Uint8Array.of(0xff))], { source: DSKIT });
   t.strictSame(garbage.outcome, { messages: 1, failures: [], excerpt: 'user 1 bytes' });
-  const cut = read([encodeUserStream(encodeKvPair(pair)).subarray(0, -1)], { source: DSKIT, complete: false });
+  const cut = read([encodeUserStream(finish(encodeKvPair(pair))).subarray(0, -1)], { source: DSKIT, complete: false });
   t.strictSame(cut.ring.instances(START_MS).keys, [], 'half a pair is none');
   const large = read([encodeUserStream(new Uint8Array(2 * 1024 * 1024))], { source: DSKIT });
   matches(t, large, { wanted: [false], outcome: { excerpt: 'user 2097152 bytes' } }, 'not collected');
-  matches(t, read([encodeUserStream(encodeKvPair(pair))]).wanted, [false], "another app's");
+  matches(t, read([encodeUserStream(finish(encodeKvPair(pair)))]).wanted, [false], "another app's");
 });
 
 t.test('encrypted streams', async (t) => {
@@ -371,7 +375,7 @@ t.test("a fence's own ping is no word of the member behind it, encrypted or not"
   ring.frame = (_source, form) => void seen.push(String(form));
   const probe = encodeFencePing({ seqNo: 7, node: 'tempo-1' });
   const tell = (bytes: Uint8Array, keyring?: Keyring) =>
-    void createStreamInspection(ring, OWN_STREAM, opener(openSealedStream, keyring)).push(bytes);
+    void finish(createStreamInspection(ring, OWN_STREAM, opener(openSealedStreamInSteps, keyring)).push(bytes));
   tell(probe);
   tell(sealStream(STREAM_KEYS, probe, LABEL, 1, 0), STREAM_KEYS);
   t.strictSame(seen, []);
@@ -381,7 +385,9 @@ t.test("a fence's own ping is no word of the member behind it, encrypted or not"
   t.strictSame(seen, ['undefined', 'label', 'undefined'], "members' are, and what no key opens");
 });
 
-const PAIR = encodeKvPair({ key: 'ring', value: Uint8Array.of(1, 2), codec: 'x', deleted: false, updateTimeMs: 0 });
+const PAIR = finish(
+  encodeKvPair({ key: 'ring', value: Uint8Array.of(1, 2), codec: 'x', deleted: false, updateTimeMs: 0 }),
+);
 const OWN: Partial<FrameSource> = { labelState: 'own', label: Buffer.from('ring') };
 const MESSAGES = [alive('a'), alive('b', '10.0.0.2'), ping('a', 'b')].map(encodeMessage);
 
@@ -408,7 +414,7 @@ function world() {
   });
   const inspect = (source: FrameSource, bytes: Uint8Array, keyed: boolean) => {
     seals.packet(source, bytes);
-    return inspectPacket(ring, source, bytes, opener(openSealedPacket, keyed ? STREAM_KEYS : undefined));
+    return finish(inspectPacket(ring, source, bytes, opener(openSealedPacketInSteps, keyed ? STREAM_KEYS : undefined)));
   };
   return { inspect, shown };
 }
@@ -437,11 +443,13 @@ t.test('inspection tells the ring of it that its peer spoke, and no more', async
       get: (_, name) => (_source: FrameSource, what: unknown) =>
         void calls.push(`${String(name)} ${(what as { type: string } | undefined)?.type}`),
     });
-    inspectPacket(
-      ring,
-      source,
-      Buffer.concat([Uint8Array.of(8), content]),
-      opener(openSealedPacket, keyed ? STREAM_KEYS : undefined),
+    finish(
+      inspectPacket(
+        ring,
+        source,
+        Buffer.concat([Uint8Array.of(8), content]),
+        opener(openSealedPacketInSteps, keyed ? STREAM_KEYS : undefined),
+      ),
     );
     return calls.join() === 'frame undefined,message user';
   };
@@ -487,7 +495,7 @@ const STREAMS: readonly Uint8Array[] = [
   rows,
   kv,
   encodePushPull({ join: false, nodes: [], userState: new Uint8Array(0) }),
-  encodeUserStream(encodeKvPair(PAIR_FIELDS)),
+  encodeUserStream(finish(encodeKvPair(PAIR_FIELDS))),
   encodeUserStream(new Uint8Array(1024 * 1024 + 1)),
   sealStream(STREAM_KEYS, rows, new Uint8Array(0), 1, 0),
   message,
@@ -496,7 +504,7 @@ const STREAMS: readonly Uint8Array[] = [
 ];
 
 const inspectionOf = (source: typeof NATIVE) =>
-  createStreamInspection(newRing(), source, opener(openSealedStream, STREAM_KEYS));
+  createStreamInspection(newRing(), source, opener(openSealedStreamInSteps, STREAM_KEYS));
 
 t.test('it ends where inspection says that nothing of interest follows, in any chunking', async (t) => {
   for (const [i, stream] of STREAMS.entries()) {
@@ -509,8 +517,8 @@ t.test('it ends where inspection says that nothing of interest follows, in any c
               const chunks = chunked(followed, cuts);
               const inspection = inspectionOf(source);
               const interest = createStreamInterest(source);
-              const wanted = chunks.map((chunk) => inspection.push(chunk));
-              inspection.end(true);
+              const wanted = chunks.map((chunk) => finish(inspection.push(chunk)));
+              finish(inspection.end(true));
               return chunks.every((chunk, at) => interest.push(chunk) === wanted[at]);
             }),
             { ...PROPERTY, numRuns: 30 },

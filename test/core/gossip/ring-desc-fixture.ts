@@ -1,4 +1,5 @@
 /** Values of dskit ring keys for the tests. */
+
 import { encodeProto, type ProtoField } from '../../../src/core/protocol/codec/protobuf.ts';
 import { encodeSnappy } from '../../../src/core/protocol/codec/snappy.ts';
 import {
@@ -10,6 +11,7 @@ import {
   type PartitionRingDesc,
 } from '../../../src/core/protocol/dskit-partitions.ts';
 import type { KvPair } from '../../../src/core/protocol/dskit-ring.ts';
+import { finish } from '../../../src/core/protocol/work.ts';
 
 export interface DescInstance {
   readonly id: string;
@@ -40,7 +42,7 @@ export function ringDesc(instances: readonly DescInstance[]): Uint8Array {
       ],
     ]),
   );
-  return encodeSnappy(encodeProto(entries.map((entry) => [1, entry])));
+  return finish(encodeSnappy(encodeProto(entries.map((entry) => [1, entry]))));
 }
 
 export function partition(id: number, state: Partition['state'] = 'active', stateChangedS = 1): Partition {
@@ -79,7 +81,7 @@ export function partitionRingDesc({ partitions = [], owners = [] }: Partial<Part
       ]),
     ],
   );
-  return encodeSnappy(encodeProto([...partitionFields, ...ownerFields]));
+  return finish(encodeSnappy(encodeProto([...partitionFields, ...ownerFields])));
 }
 
 /** Tempo's partition ring as gossip carries it. */

@@ -4,6 +4,7 @@ import { SILENT_MS } from '../../../src/core/gossip/members.ts';
 import { createStreamInspection } from '../../../src/core/gossip/read-gossip.ts';
 import { createGossipView, type GossipView } from '../../../src/core/gossip/view.ts';
 import { encodePushPull, type PushPullNode } from '../../../src/core/protocol/messages.ts';
+import { finish } from '../../../src/core/protocol/work.ts';
 import { addressBytes, alive, appFrame, dead, foreignFrame, frame, ping, row, START_MS } from './frames.ts';
 
 /** Where the frames of `frame()` come from. */
@@ -24,8 +25,8 @@ const pingBy = (name: string, address: string) => ({ ...ping('app', name), Sourc
 
 function table(ring: GossipView, nodes: PushPullNode[], change: Partial<FrameSource> = {}, userBytes = 0): void {
   const inspection = createStreamInspection(ring, frame({ kind: 'stream', ...change }), undefined);
-  inspection.push(encodePushPull({ join: false, nodes, userState: new Uint8Array(userBytes) }));
-  inspection.end(true);
+  finish(inspection.push(encodePushPull({ join: false, nodes, userState: new Uint8Array(userBytes) })));
+  finish(inspection.end(true));
 }
 
 t.test('a ping shows the second address of the living member that it names', async (t) => {

@@ -10,7 +10,7 @@ import { createGossipView, type GossipViewOptions } from '../../../src/core/goss
 import { parseCidr } from '../../../src/core/policy/admission.ts';
 import { RING_CODEC } from '../../../src/core/protocol/dskit-ring.ts';
 import { containing, matches } from '../../matches.ts';
-import { alive, appFrame, dead, foreignFrame, frame, ping, row, START_MS, suspect } from './frames.ts';
+import { alive, appFrame, dead, foreignFrame, frame, ping, recordPair, row, START_MS, suspect } from './frames.ts';
 import { ringDesc } from './ring-desc-fixture.ts';
 
 const GRACE_MS = 60_000;
@@ -192,7 +192,7 @@ t.test('our own gossip alone makes members', async (t) => {
   ring.node(frame({ rejected: true }), row('c'));
   ring.node(foreignFrame('blue', { rejected: false }), row('d', 'dead'));
   ring.message(foreignFrame(), suspect('b'));
-  ring.kv(frame({ rejected: true }), {
+  recordPair(ring, frame({ rejected: true }), {
     key: 'k',
     value: new Uint8Array(0),
     codec: '',
@@ -227,12 +227,34 @@ const pair = (instances: Parameters<typeof ringDesc>[0], key = 'collectors/ring'
 
 t.test("dskit's keys and instances", async (t) => {
   const ring = newRing();
-  ring.kv(frame(), pair([{ id: 'ingester-0', address: '10.0.0.1:9095', zone: 'a', timestamp: START_MS / 1_000 }]));
-  ring.kv(frame({ atMs: START_MS + 9 }), { ...pair([]), value: Uint8Array.of(0xff), deleted: true });
-  ring.kv(frame(), { key: 'ha', value: Uint8Array.of(1, 2), codec: 'replicaDesc', deleted: false, updateTimeMs: 0 });
-  ring.kv(frame(), { key: 'x'.repeat(513), value: Uint8Array.of(1), codec: '', deleted: false, updateTimeMs: 0 });
-  ring.kv(frame(), { key: 'c', value: Uint8Array.of(1), codec: 'x'.repeat(513), deleted: false, updateTimeMs: 0 });
-  ring.kv(frame(), pair([{ id: 'y'.repeat(513), address: '10.0.0.1:9095', zone: '', timestamp: 0 }], 'ha2'));
+  recordPair(
+    ring,
+    frame(),
+    pair([{ id: 'ingester-0', address: '10.0.0.1:9095', zone: 'a', timestamp: START_MS / 1_000 }]),
+  );
+  recordPair(ring, frame({ atMs: START_MS + 9 }), { ...pair([]), value: Uint8Array.of(0xff), deleted: true });
+  recordPair(ring, frame(), {
+    key: 'ha',
+    value: Uint8Array.of(1, 2),
+    codec: 'replicaDesc',
+    deleted: false,
+    updateTimeMs: 0,
+  });
+  recordPair(ring, frame(), {
+    key: 'x'.repeat(513),
+    value: Uint8Array.of(1),
+    codec: '',
+    deleted: false,
+    updateTimeMs: 0,
+  });
+  recordPair(ring, frame(), {
+    key: 'c',
+    value: Uint8Array.of(1),
+    codec: 'x'.repeat(513),
+    deleted: false,
+    updateTimeMs: 0,
+  });
+  recordPair(ring, frame(), pair([{ id: 'y'.repeat(513), address: '10.0.0.1:9095', zone: '', timestamp: 0 }], 'ha2'));
   matches(t, ring.instances(START_MS + 9), {
     keys: [
       {
@@ -272,7 +294,7 @@ t.test('a fresh instance at whose address no member is', async (t) => {
     zone: '',
     timestamp,
   });
-  ring.kv(at(START_MS + 1), pair([instance('at-start', '10.0.0.7:9095')]));
+  recordPair(ring, at(START_MS + 1), pair([instance('at-start', '10.0.0.7:9095')]));
   ring.message(at(LATER_MS), alive('a', '10.0.0.1'));
   const fresh = [
     instance('with-member', '10.0.0.1:9095'),
@@ -283,7 +305,7 @@ t.test('a fresh instance at whose address no member is', async (t) => {
     instance('leftover', '10.1.0.2:9095', heartbeat(LATER_MS) - 3_600),
     { ...instance('left', '10.1.0.3:9095'), state: 4 },
   ];
-  ring.kv(at(LATER_MS), pair(fresh));
+  recordPair(ring, at(LATER_MS), pair(fresh));
   t.strictSame(ring.warnings(LATER_MS + GRACE_MS), []);
   const shown = (nowMs: number) => ring.warnings(nowMs).map(({ kind, name, key }) => [kind, name, key].join(' '));
   t.strictSame(shown(LATER_MS + GRACE_MS + 1), [
@@ -305,7 +327,7 @@ t.test('a fresh instance at whose address no member is', async (t) => {
       .includes('outsider'),
     'and went: it had one',
   );
-  ring.kv(at(LATER_MS + GRACE_MS + 4), pair([instance('outsider', '10.1.0.77:9095')]));
+  recordPair(ring, at(LATER_MS + GRACE_MS + 4), pair([instance('outsider', '10.1.0.77:9095')]));
   t.notOk(
     shown(LATER_MS + 2 * GRACE_MS)
       .join()
@@ -331,7 +353,8 @@ t.test('an instance that was in another ring before is warned of at once', async
     identity: { cidrs: cidrs('10.0.0.0/24'), names: [] },
   });
   ring.pushPull(frame({ atMs: nowMs - 900, kind: 'stream' }), { nodes: 0, userStateBytes: 0, join: false });
-  ring.kv(
+  recordPair(
+    ring,
     frame({ atMs: nowMs - 900 }),
     pair([instance('a-1', '10.0.0.1', hourAgo), instance('a-2', '10.9.0.2', hourAgo)]),
   );
@@ -344,8 +367,8 @@ t.test('an instance that was in another ring before is warned of at once', async
     instance('a-5', '10.9.0.5', 0),
     instance('b-1', '10.9.0.9', hourAgo),
   ];
-  ring.kv(frame({ atMs: laterMs }), pair(heard));
-  ring.kv(frame({ atMs: laterMs }), pair([instance('c-1', '10.9.0.8', hourAgo)], 'new/ring'));
+  recordPair(ring, frame({ atMs: laterMs }), pair(heard));
+  recordPair(ring, frame({ atMs: laterMs }), pair([instance('c-1', '10.9.0.8', hourAgo)], 'new/ring'));
   const warnings = ring.warnings(laterMs + 1).filter(({ name }) => name !== 'a-2');
   matches(
     t,
@@ -361,7 +384,8 @@ t.test('an instance that was in another ring before is warned of at once', async
 
 t.test('instances outside of the identity rules', async (t) => {
   const ring = newRing({ identity: { cidrs: cidrs('10.0.0.0/24'), names: ['a-*'] } });
-  ring.kv(
+  recordPair(
+    ring,
     frame(),
     pair([
       { id: 'a-1', address: '10.1.0.1:9095', zone: '', timestamp: 0 },
@@ -461,7 +485,13 @@ t.test('an instance without a member is fresh by the wall clock, whatever the cl
   const timestamp = (LATER_MS + aheadMs) / 1_000;
   const value = ringDesc([{ id: 'a-1', address: '10.0.0.1:9095', zone: '', timestamp }]);
   ring.pushPull(frame({ kind: 'stream' }), { nodes: 0, userStateBytes: 0, join: false });
-  ring.kv(frame({ atMs: LATER_MS }), { key: 'ring', codec: RING_CODEC, value, deleted: false, updateTimeMs: 0 });
+  recordPair(ring, frame({ atMs: LATER_MS }), {
+    key: 'ring',
+    codec: RING_CODEC,
+    value,
+    deleted: false,
+    updateTimeMs: 0,
+  });
   matches(t, ring.warnings(LATER_MS + GRACE_MS + 1), [{ kind: 'instance_without_member', name: 'a-1' }]);
 });
 

@@ -5,6 +5,7 @@ import t from 'tap';
 import {
   createStreamShield,
   DEFAULT_STREAM_SHIELD_LIMITS,
+  exploitInLargePacket,
   exploitInPacket,
   INCARNATION_MAX,
   type MayReach,
@@ -13,9 +14,11 @@ import {
 import { formatAddress } from '../../../src/core/protocol/address.ts';
 import { compressMessage } from '../../../src/core/protocol/codec/compression.ts';
 import { peekPacketLabel } from '../../../src/core/protocol/label.ts';
+import { MESSAGE_TYPE } from '../../../src/core/protocol/message-type.ts';
 import { encodeMessage, encodePushPull } from '../../../src/core/protocol/messages.ts';
 import { addCrc, encodeCompound } from '../../../src/core/protocol/packet.ts';
 import { decodeStreamHeader } from '../../../src/core/protocol/stream-header.ts';
+import { finish } from '../../../src/core/protocol/work.ts';
 import { matches } from '../../matches.ts';
 import { PROPERTY } from '../../property.ts';
 import { DOCUMENTS, isPacket, openSeal, unhex, type Vector } from '../protocol/golden.ts';
@@ -64,7 +67,7 @@ function shieldOf(bytes: Uint8Array, pieceBytes: number): StreamShieldState {
   const shield = createStreamShield();
   let state: StreamShieldState = { state: 'hold' };
   for (let at = 0; at < bytes.length && state.state === 'hold'; at += pieceBytes) {
-    state = shield.push(bytes.subarray(at, at + pieceBytes));
+    state = finish(shield.push(bytes.subarray(at, at + pieceBytes)));
   }
   return state.state === 'hold' ? shield.end() : state;
 }
@@ -98,7 +101,7 @@ t.test('a legitimate exchange is cleared as soon as its rows are read', async (t
   );
   const bodies = vectors.filter((vector) => !isPacket(vector)).flatMap((vector) => bodyOf(vector) ?? []);
   for (const body of bodies.filter((bytes) => bytes[0] === 6 || bytes[0] === 8)) {
-    t.equal(createStreamShield().push(body).state, 'clear', 'it needs no end');
+    t.equal(finish(createStreamShield().push(body)).state, 'clear', 'it needs no end');
   }
 });
 
@@ -357,9 +360,9 @@ const PUSH_PULL = encodePushPull({ join: false, nodes: ROWS, userState: STATE })
 t.test('it holds until the rows are read, and no longer', async (t) => {
   const shield = createStreamShield();
   const rowsEnd = PUSH_PULL.length - STATE.length;
-  t.strictSame(shield.push(PUSH_PULL.subarray(0, rowsEnd - 1)), { state: 'hold' });
-  t.strictSame(shield.push(PUSH_PULL.subarray(rowsEnd - 1, rowsEnd)), { state: 'clear' });
-  t.strictSame(shield.push(pushPullOf(false, rowOf(VSN.subarray(0, 1)))), { state: 'clear' }, 'for good');
+  t.strictSame(finish(shield.push(PUSH_PULL.subarray(0, rowsEnd - 1))), { state: 'hold' });
+  t.strictSame(finish(shield.push(PUSH_PULL.subarray(rowsEnd - 1, rowsEnd))), { state: 'clear' });
+  t.strictSame(finish(shield.push(pushPullOf(false, rowOf(VSN.subarray(0, 1))))), { state: 'clear' }, 'for good');
   t.strictSame(shield.end(), { state: 'clear' });
 });
 
@@ -371,16 +374,16 @@ t.test('an exploit is final, and is reported before what follows', async (t) => 
     userState: STATE,
   });
   const exploit = { state: 'exploit', reason: 'shield_bad_version' };
-  t.strictSame(shield.push(bad.subarray(0, -STATE.length - 10)), exploit, 'before the last row is there');
-  t.strictSame(shield.push(PUSH_PULL), exploit);
+  t.strictSame(finish(shield.push(bad.subarray(0, -STATE.length - 10))), exploit, 'before the last row is there');
+  t.strictSame(finish(shield.push(PUSH_PULL)), exploit);
   t.strictSame(shield.end(), exploit);
 });
 
 t.test('a compress layer is held to its end', async (t) => {
   const packed = compressMessage(PUSH_PULL, 0);
   const shield = createStreamShield();
-  t.equal(shield.push(packed.subarray(0, -1)).state, 'hold');
-  t.equal(shield.push(packed.subarray(-1)).state, 'clear');
+  t.equal(finish(shield.push(packed.subarray(0, -1))).state, 'hold');
+  t.equal(finish(shield.push(packed.subarray(-1))).state, 'clear');
 });
 
 t.test('what is cut off, or nothing that memberlist reads, passes', async (t) => {
@@ -391,7 +394,7 @@ t.test('what is cut off, or nothing that memberlist reads, passes', async (t) =>
     compressMessage(PUSH_PULL, 1).subarray(0, 40),
   ]) {
     const shield = createStreamShield();
-    t.equal(shield.push(bytes).state, 'hold');
+    t.equal(finish(shield.push(bytes)).state, 'hold');
     t.equal(shield.end().state, 'clear');
   }
   for (const bytes of [
@@ -400,13 +403,13 @@ t.test('what is cut off, or nothing that memberlist reads, passes', async (t) =>
     Uint8Array.of(6, 7),
     compressMessage(Uint8Array.of(99), 0),
   ]) {
-    t.equal(createStreamShield().push(bytes).state, 'clear');
+    t.equal(finish(createStreamShield().push(bytes)).state, 'clear');
   }
 });
 
 t.test('versions in rows: one to five bytes', async (t) => {
   for (let size = 0; size <= 7; size++) {
-    const { state } = createStreamShield().push(pushPullOf(true, rowOf(new Uint8Array(size).fill(1))));
+    const { state } = finish(createStreamShield().push(pushPullOf(true, rowOf(new Uint8Array(size).fill(1)))));
     t.equal(state, size > 0 && size < 6 ? 'exploit' : 'clear', `${size}`);
   }
 });
@@ -414,12 +417,12 @@ t.test('versions in rows: one to five bytes', async (t) => {
 t.test('the number of members', async (t) => {
   const header = (nodes: number) => join(Uint8Array.of(6), map(['Nodes', int64(BigInt(nodes))]));
   const { pushPullNodes } = DEFAULT_STREAM_SHIELD_LIMITS;
-  t.equal(createStreamShield().push(header(pushPullNodes)).state, 'hold');
-  t.strictSame(createStreamShield().push(header(pushPullNodes + 1)), {
+  t.equal(finish(createStreamShield().push(header(pushPullNodes))).state, 'hold');
+  t.strictSame(finish(createStreamShield().push(header(pushPullNodes + 1))), {
     state: 'exploit',
     reason: 'shield_push_pull_size',
   });
-  t.strictSame(createStreamShield({ ...DEFAULT_STREAM_SHIELD_LIMITS, pushPullNodes: 2 }).push(PUSH_PULL), {
+  t.strictSame(finish(createStreamShield({ ...DEFAULT_STREAM_SHIELD_LIMITS, pushPullNodes: 2 }).push(PUSH_PULL)), {
     state: 'exploit',
     reason: 'shield_push_pull_size',
   });
@@ -428,7 +431,7 @@ t.test('the number of members', async (t) => {
 t.test('what is announced', async (t) => {
   const announced = (bytes: Uint8Array) => {
     const shield = createStreamShield();
-    shield.push(bytes);
+    finish(shield.push(bytes));
     return shield.announcedBytes();
   };
   t.equal(createStreamShield().announcedBytes(), 0);
@@ -436,4 +439,21 @@ t.test('what is announced', async (t) => {
   t.equal(announced(encodeUserStream(STATE)), 1000);
   const packed = compressMessage(encodeUserStream(STATE), 0);
   t.ok(announced(packed) > 2000 && announced(packed) < 2000 + packed.length, 'packed, unpacked, and read out of that');
+});
+
+t.test('scans of large packets can overlap, with each other and with that of a datagram', async (t) => {
+  const wrap = (last: Uint8Array) => {
+    const filler = Buffer.alloc(60_000, MESSAGE_TYPE.user);
+    return compressMessage(encodeCompound([filler, compressMessage(encodeCompound([filler, last]), 0)]), 0);
+  };
+  const packets = [wrap(new Uint8Array(0)), wrap(Uint8Array.of(MESSAGE_TYPE.user))];
+  const scans = packets.map((packet) => exploitInLargePacket(packet, () => true));
+  for (let step = 0; step < 7; step++) {
+    for (const scan of scans) t.notOk(scan.next().done);
+    t.equal(
+      exploitInPacket(packets[step % 2] as Uint8Array, () => true, true),
+      step % 2 === 0 ? 'shield_empty_message' : undefined,
+    );
+  }
+  t.strictSame(scans.map(finish), ['shield_empty_message', undefined]);
 });

@@ -16,6 +16,7 @@ import {
   RING_CODEC,
 } from '../../../src/core/protocol/dskit-ring.ts';
 import { RING_ENTRIES_MAX } from '../../../src/core/protocol/limits.ts';
+import { finish } from '../../../src/core/protocol/work.ts';
 import { matches } from '../../matches.ts';
 import { chunked, PROPERTY } from '../../property.ts';
 import { type DescInstance, ringDesc } from '../gossip/ring-desc-fixture.ts';
@@ -49,7 +50,7 @@ t.test('a pair is read and written as dskit writes it', async (t) => {
     `0a 0f ${Buffer.from('collectors/ring').toString('hex')} 12 04 02046162 1a 08 72696e6744657363 20 01 28 fbd095ffbc31`,
   );
   t.strictSame(decodeKvPair(bytes), { ok: true, value: PAIR });
-  t.equal(Buffer.from(encodeKvPair(PAIR)).toString('hex'), Buffer.from(bytes).toString('hex'));
+  t.equal(Buffer.from(finish(encodeKvPair(PAIR))).toString('hex'), Buffer.from(bytes).toString('hex'));
   const empty = { key: '', value: bytesOf(''), codec: '', deleted: false, updateTimeMs: 0 };
   t.strictSame(decodeKvPair(bytesOf('')), { ok: true, value: empty });
   matches(t, decodeKvPair(hex('0a 01 61 0a 01 62 32 01 63')), { ok: true, value: { key: 'b' } }, 'the last counts');
@@ -65,7 +66,7 @@ t.test('a run of pairs, whole and cut short', async (t) => {
   matches(t, whole.pairs[1], /"key":"other"/);
   t.strictSame(read([]).run, { pairs: 0, oversize: 0, failure: undefined }, 'no state at all');
   t.strictSame(read([bytesOf('')]).run.failure, undefined);
-  const first = 4 + encodeKvPair(PAIR).length;
+  const first = 4 + finish(encodeKvPair(PAIR)).length;
   const truncated = (at: number) => ({ ok: false, reason: 'truncated', at });
   t.strictSame(read([run.subarray(0, first + 2)]).run, { pairs: 1, oversize: 0, failure: truncated(first + 4) });
   t.strictSame(read([run.subarray(0, first - 1)]).run, { pairs: 0, oversize: 0, failure: truncated(first) });
@@ -176,7 +177,7 @@ t.test('instances are read with all their fields', async (t) => {
       [12, packed(8, 1)],
     ] as ProtoField[]),
   ];
-  t.strictSame(decodeRingDesc(RING_CODEC, ring(entry('ingester-0', fields), entry('ingester-1', []))), {
+  t.strictSame(finish(decodeRingDesc(RING_CODEC, ring(entry('ingester-0', fields), entry('ingester-1', [])))), {
     ok: true,
     value: [
       {
@@ -192,12 +193,12 @@ t.test('instances are read with all their fields', async (t) => {
       { ...ZERO, id: 'ingester-1' },
     ],
   });
-  t.strictSame(decodeRingDesc(RING_CODEC, ring()), { ok: true, value: [] }, 'an empty ring');
+  t.strictSame(finish(decodeRingDesc(RING_CODEC, ring())), { ok: true, value: [] }, 'an empty ring');
 });
 
 t.test('states by number; a number of later releases is unknown', async (t) => {
   const states = [0, 1, 2, 3, 4, 5, -1].map((n) => {
-    const read = decodeRingDesc(RING_CODEC, ring(entry('a', [[3, n]])));
+    const read = finish(decodeRingDesc(RING_CODEC, ring(entry('a', [[3, n]]))));
     return read.ok && read.value[0]?.state;
   });
   t.strictSame(states, [...INSTANCE_STATES, 'unknown', 'unknown']);
@@ -211,7 +212,7 @@ t.test('maps as gogo reads them: the last entry of a key counts whole, keys and 
     ]),
     entry('a', [[1, 'new']]),
   );
-  t.strictSame(decodeRingDesc(RING_CODEC, twice), { ok: true, value: [{ ...ZERO, id: 'a', address: 'new' }] });
+  t.strictSame(finish(decodeRingDesc(RING_CODEC, twice)), { ok: true, value: [{ ...ZERO, id: 'a', address: 'new' }] });
   const bare = ring(
     encodeProto([[2, encodeProto([[1, 'x']])]]),
     encodeProto([[1, 'b']]),
@@ -220,7 +221,7 @@ t.test('maps as gogo reads them: the last entry of a key counts whole, keys and 
       [1, 'c'],
     ]),
   );
-  t.strictSame(decodeRingDesc(RING_CODEC, bare), {
+  t.strictSame(finish(decodeRingDesc(RING_CODEC, bare)), {
     ok: true,
     value: [
       { ...ZERO, id: '', address: 'x' },
@@ -238,17 +239,20 @@ t.test('what nothing shows is read too: dskit drops a ring that it cannot read w
     [12, packed(8)],
   ];
   for (const field of fields) {
-    const read = decodeRingDesc(RING_CODEC, ring(entry('a', [field])));
+    const read = finish(decodeRingDesc(RING_CODEC, ring(entry('a', [field]))));
     matches(t, read, { ok: false, reason: /^protobuf_/ }, `${field}`);
   }
 });
 
 t.test('a ring that cannot be read is refused with its reason', async (t) => {
-  t.strictSame(decodeRingDesc('string', ring()), { ok: false, reason: 'type_unexpected', at: 0 });
-  matches(t, decodeRingDesc(RING_CODEC, new Uint8Array(0)), { ok: false, reason: 'snappy_corrupt' });
-  matches(t, decodeRingDesc(RING_CODEC, compress(new Uint8Array(101)), 100), { ok: false, reason: 'expanded_limit' });
+  t.strictSame(finish(decodeRingDesc('string', ring())), { ok: false, reason: 'type_unexpected', at: 0 });
+  matches(t, finish(decodeRingDesc(RING_CODEC, new Uint8Array(0))), { ok: false, reason: 'snappy_corrupt' });
+  matches(t, finish(decodeRingDesc(RING_CODEC, compress(new Uint8Array(101)), 100)), {
+    ok: false,
+    reason: 'expanded_limit',
+  });
   for (const broken of [[0x0a], [0x08, 0x01], [0x0a, 0x02, 0x12, 0x50], [0x0a, 0x03, 0x12, 0x01, 0x80]]) {
-    const read = decodeRingDesc(RING_CODEC, compress(Uint8Array.from(broken)));
+    const read = finish(decodeRingDesc(RING_CODEC, compress(Uint8Array.from(broken))));
     matches(t, read, { ok: false, reason: /^protobuf_/ }, `${broken}`);
   }
 });
@@ -258,11 +262,11 @@ t.test('entries are bounded', async (t) => {
     const parts = Array.from({ length: count }, (_, i) => encodeProto([[1, encodeProto([[1, `i${i}`]])]]));
     return compress(Uint8Array.from(Buffer.concat(parts)));
   };
-  const most = decodeRingDesc(RING_CODEC, many(RING_ENTRIES_MAX));
+  const most = finish(decodeRingDesc(RING_CODEC, many(RING_ENTRIES_MAX)));
   t.equal(most.ok && most.value.length, RING_ENTRIES_MAX);
-  matches(t, decodeRingDesc(RING_CODEC, many(RING_ENTRIES_MAX + 1)), { ok: false, reason: 'entries_limit' });
+  matches(t, finish(decodeRingDesc(RING_CODEC, many(RING_ENTRIES_MAX + 1))), { ok: false, reason: 'entries_limit' });
   const same = new Array(RING_ENTRIES_MAX + 10).fill(encodeProto([[1, encodeProto([[1, 'i']])]]));
-  matches(t, decodeRingDesc(RING_CODEC, compress(Uint8Array.from(Buffer.concat(same)))), {
+  matches(t, finish(decodeRingDesc(RING_CODEC, compress(Uint8Array.from(Buffer.concat(same))))), {
     ok: true,
     value: { length: 1 },
   });
@@ -273,7 +277,7 @@ t.test('total on garbage', async (t) => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 120 }), (bytes) => {
         for (const value of [bytes, compress(bytes), ring(bytes), ring(entry('a', [[2, 1]]), bytes)]) {
-          decodeRingDesc(RING_CODEC, value);
+          finish(decodeRingDesc(RING_CODEC, value));
         }
         return true;
       }),
@@ -284,15 +288,17 @@ t.test('total on garbage', async (t) => {
 
 const instance = (id: string, address = `${id}:9095`): DescInstance => ({ id, address, zone: 'z', timestamp: 100 });
 const plain = (...instances: DescInstance[]) => {
-  const desc = decodeSnappy(ringDesc(instances), 10_000);
+  const desc = finish(decodeSnappy(ringDesc(instances), 10_000));
   return desc.ok ? desc.value : new Uint8Array(0);
 };
 const readRing = (desc: Uint8Array) => {
-  const ring = decodeRingDesc(RING_CODEC, encodeSnappy(desc));
+  const ring = finish(decodeRingDesc(RING_CODEC, finish(encodeSnappy(desc))));
   return ring.ok && ring.value.map(({ id, address, state, timestamp }) => [id, address, state, timestamp].join(' '));
 };
 const without = (desc: Uint8Array, ...ids: string[]) =>
-  filterRingDesc(desc, { mayDrop: (id) => ids.includes(id), drops: ({ address }) => !address.startsWith('own') });
+  finish(
+    filterRingDesc(desc, { mayDrop: (id) => ids.includes(id), drops: ({ address }) => !address.startsWith('own') }),
+  );
 
 t.test('instances are dropped from a ring, and the others keep their bytes', async (t) => {
   const ring = plain(instance('a'), instance('b'), instance('c'), instance('d'));
@@ -320,7 +326,7 @@ t.test('a ring that dskit could not read is not filtered', async (t) => {
   t.doesNotThrow(() =>
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 60 }), (bytes) => {
-        filterRingDesc(bytes, { mayDrop: () => true, drops: () => true });
+        finish(filterRingDesc(bytes, { mayDrop: () => true, drops: () => true }));
       }),
       PROPERTY,
     ),

@@ -1,4 +1,5 @@
 /** The golden vectors (test/interop/vectors), and what the wire layer reads in one, in the words in which Go's own decoding is written there. */
+
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { decodeAlertmanagerFrame } from '../../../src/core/protocol/alertmanager.ts';
@@ -21,6 +22,7 @@ import { peekPacketLabel } from '../../../src/core/protocol/label.ts';
 import { decodeMessage, decodePushPull, decompressStream } from '../../../src/core/protocol/messages.ts';
 import { decodePacket } from '../../../src/core/protocol/packet.ts';
 import type { Parsed } from '../../../src/core/protocol/reason.ts';
+import { finish } from '../../../src/core/protocol/work.ts';
 import { decodeUserStream } from './wire-kit.ts';
 
 export interface Expected {
@@ -173,11 +175,11 @@ function readRun(state: Uint8Array): object[] {
 function pairFacts({ value: bytes, ...pair }: KvPair): object {
   if (pair.codec === RING_CODEC) {
     // A map has no order on the wire: here it is sorted, and absent when empty.
-    const instances = value(decodeRingDesc(pair.codec, bytes)).sort((a, b) => (a.id < b.id ? -1 : 1));
+    const instances = value(finish(decodeRingDesc(pair.codec, bytes))).sort((a, b) => (a.id < b.id ? -1 : 1));
     return instances.length === 0 ? pair : { ...pair, instances };
   }
   if (pair.codec === PARTITION_RING_CODEC) {
-    const desc = value(decodePartitionRing(bytes));
+    const desc = value(finish(decodePartitionRing(bytes)));
     const partitions = desc.partitions.toSorted((a, b) => a.id - b.id);
     const owners = desc.owners.toSorted((a, b) => Buffer.compare(encodeText(a.id), encodeText(b.id)));
     return { ...pair, ...(partitions.length > 0 && { partitions }), ...(owners.length > 0 && { owners }) };

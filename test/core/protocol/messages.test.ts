@@ -2,7 +2,7 @@ import { deepStrictEqual } from 'node:assert';
 import fc from 'fast-check';
 import t from 'tap';
 import { exploitInPacket } from '../../../src/core/policy/shield.ts';
-import { encodeLzw } from '../../../src/core/protocol/codec/lzw.ts';
+import { encodeLzw } from '../../../src/core/protocol/codec/lzw-encoder.ts';
 import { looksEncrypted } from '../../../src/core/protocol/encryption.ts';
 import { PACKET_EXPANDED_MAX_BYTES, PACKET_MESSAGES_MAX } from '../../../src/core/protocol/limits.ts';
 import {
@@ -19,6 +19,7 @@ import {
   type PushPull,
 } from '../../../src/core/protocol/messages.ts';
 import { addCrc, decodePacket, encodeCompound } from '../../../src/core/protocol/packet.ts';
+import { finish } from '../../../src/core/protocol/work.ts';
 import { matches } from '../../matches.ts';
 import { PROPERTY } from '../../property.ts';
 import { decodeUserStream, encodeUserStream } from './wire-kit.ts';
@@ -129,7 +130,7 @@ const anyMessage: fc.Arbitrary<Message> = fc.oneof(
 
 /** `9 {Algo: 0, Buf}` around a message. */
 function compress(message: Uint8Array, algo = 0): Uint8Array {
-  const packed = encodeLzw(message);
+  const packed = finish(encodeLzw(message));
   const size = bytes(0xdb, packed.length >>> 24, packed.length >>> 16, packed.length >>> 8, packed.length);
   return Buffer.concat([
     bytes(9, 0x82, 0xa4),

@@ -8,6 +8,7 @@ import {
   type StreamBounds,
   type StreamProgress,
 } from '../../../src/core/protocol/stream-message.ts';
+import { finish } from '../../../src/core/protocol/work.ts';
 import { matches } from '../../matches.ts';
 import { chunked, PROPERTY } from '../../property.ts';
 import { ATTACKS, int64, map } from '../policy/attacks.ts';
@@ -54,8 +55,8 @@ function read(chunks: readonly Uint8Array[], bounds?: StreamBounds, ends = true)
     },
     bounds,
   );
-  const states = chunks.map((chunk) => reader.push(chunk).state);
-  const progress = ends ? reader.end() : reader.push(new Uint8Array(0));
+  const states = chunks.map((chunk) => finish(reader.push(chunk)).state);
+  const progress = ends ? reader.end() : finish(reader.push(new Uint8Array(0)));
   if (user.length > 0) said.push(`user ${Buffer.concat(user).toString('hex')}`);
   return { said, progress, states };
 }
@@ -112,11 +113,11 @@ t.test('user messages and the small ones', async (t) => {
     'what follows is ignored',
   );
   t.equal(
-    createStreamReader({}).push(encodeMessage({ type: 'err', Error: 'no' })).state,
+    finish(createStreamReader({}).push(encodeMessage({ type: 'err', Error: 'no' }))).state,
     'done',
     'nobody has to listen',
   );
-  t.equal(createStreamReader({}).push(PUSH_PULL).state, 'done');
+  t.equal(finish(createStreamReader({}).push(PUSH_PULL)).state, 'done');
 });
 
 t.test('any chunking gives the same', async (t) => {

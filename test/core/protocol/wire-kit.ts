@@ -6,6 +6,7 @@ import { NODE_META_ZONE_MAX_BYTES, USER_STATE_MAX_BYTES } from '../../../src/cor
 import { MESSAGE_TYPE } from '../../../src/core/protocol/message-type.ts';
 import { USER_HEADER } from '../../../src/core/protocol/messages.ts';
 import { failed, type Parsed } from '../../../src/core/protocol/reason.ts';
+import { finish } from '../../../src/core/protocol/work.ts';
 
 /** `packet` behind `header` (from encodeLabelHeader), a new buffer. */
 export function addPacketLabel(packet: Uint8Array, header: Uint8Array): Uint8Array {
@@ -24,7 +25,7 @@ export function encodeNodeMeta({ role, zone }: NodeMeta): Uint8Array {
 
 /** The user state of a push/pull, a run of `len32 KeyValuePair`; a new buffer. */
 export function encodeKvRun(pairs: readonly KvPair[]): Uint8Array {
-  return Buffer.concat(pairs.map(encodeKvPair).flatMap((pair) => [encodeLength(pair), pair]));
+  return Buffer.concat(pairs.map((pair) => finish(encodeKvPair(pair))).flatMap((pair) => [encodeLength(pair), pair]));
 }
 
 /** Reads a stream's user message, `8 msgpack{UserMsgLen} bytes`: the bytes, a view of the input's memory. Never throws. */

@@ -1,7 +1,9 @@
 /** The encodings below the messages: LZW, snappy, msgpack, protobuf, text and addresses. */
+
 import { deepStrictEqual, ok, strictEqual } from 'node:assert';
 import { formatAddress, parseAddress } from '../../../src/core/protocol/address.ts';
-import { createLzwDecoder, decodeLzw, encodeLzw } from '../../../src/core/protocol/codec/lzw.ts';
+import { decodeLzw, LzwDecoder } from '../../../src/core/protocol/codec/lzw.ts';
+import { encodeLzw } from '../../../src/core/protocol/codec/lzw-encoder.ts';
 import { decodeStruct, encodeStruct, type Schema } from '../../../src/core/protocol/codec/msgpack.ts';
 import { SCAN, scanPlan, scanStruct, skipValue } from '../../../src/core/protocol/codec/msgpack-scan.ts';
 import { ProtoReader } from '../../../src/core/protocol/codec/protobuf.ts';
@@ -10,6 +12,7 @@ import { decodeText, encodeText, escapeBytes, escapeText } from '../../../src/co
 import { decodeTextFile } from '../../../src/core/protocol/codec/text-file.ts';
 import { MSGPACK_ENTRIES_MAX } from '../../../src/core/protocol/limits.ts';
 import { MESSAGE_SCHEMAS, PUSH_PULL_HEADER, PUSH_PULL_NODE } from '../../../src/core/protocol/messages.ts';
+import { finish } from '../../../src/core/protocol/work.ts';
 import { value } from '../../core/protocol/golden.ts';
 import { allocatingAtMost, assertPrintable, assertSameBytes, CHUNKINGS, chunksOf } from '../checks.ts';
 import { goldenSeeds, packetSeeds } from '../gossip.ts';
@@ -25,23 +28,23 @@ type Check = (bytes: Buffer, maxBytes: number, chunking: readonly number[]) => v
 
 const CHECKS = {
   lzw(bytes, maxBytes, chunking) {
-    const whole = allocatingAtMost(LZW_ALLOCATION_FACTOR * maxBytes, () => decodeLzw(bytes, maxBytes));
-    const decoder = createLzwDecoder(maxBytes);
+    const whole = allocatingAtMost(LZW_ALLOCATION_FACTOR * maxBytes, () => finish(decodeLzw(bytes, maxBytes)));
+    const decoder = new LzwDecoder(maxBytes);
     const pieces: Buffer[] = [];
     let reason: string | undefined;
     for (const chunk of chunksOf(bytes, chunking)) {
-      reason ??= decoder.push(chunk, (piece) => pieces.push(Buffer.from(piece)) > 0);
+      reason ??= finish(decoder.push(chunk, (piece) => pieces.push(Buffer.from(piece)) > 0))?.reason;
     }
     const out = Buffer.concat(pieces);
     ok(out.length <= maxBytes, 'the output is within its bound');
     strictEqual(reason ?? (decoder.ended() ? undefined : 'truncated'), whole.ok ? undefined : whole.reason);
     if (whole.ok) assertSameBytes(out, whole.value, 'in chunks');
-    assertSameBytes(value(decodeLzw(encodeLzw(bytes), bytes.length)), bytes, 'written and read');
+    assertSameBytes(value(finish(decodeLzw(finish(encodeLzw(bytes)), bytes.length))), bytes, 'written and read');
   },
   snappy(bytes, maxBytes) {
-    const block = allocatingAtMost(maxBytes, () => decodeSnappy(bytes, maxBytes));
+    const block = allocatingAtMost(maxBytes, () => finish(decodeSnappy(bytes, maxBytes)));
     ok(!block.ok || block.value.length <= maxBytes, 'the output is within its bound');
-    assertSameBytes(value(decodeSnappy(encodeSnappy(bytes), bytes.length)), bytes, 'written and read');
+    assertSameBytes(value(finish(decodeSnappy(finish(encodeSnappy(bytes)), bytes.length))), bytes, 'written and read');
   },
   msgpack(bytes) {
     ok(skipValue(bytes, 0, bytes.length) <= bytes.length, 'a value ends within its bytes');
@@ -83,11 +86,11 @@ export const target = defineTarget({
   quickRuns: 750,
   seeds: () => [
     ...packetSeeds().flatMap((message) => [
-      [encodeLzw(message), { codec: 'lzw' }] as const,
-      [encodeSnappy(message), { codec: 'snappy' }] as const,
+      [finish(encodeLzw(message)), { codec: 'lzw' }] as const,
+      [finish(encodeSnappy(message)), { codec: 'snappy' }] as const,
       [message.subarray(1), { codec: 'msgpack' }] as const,
     ]),
-    [encodeLzw(new Uint8Array(100_000)), { codec: 'lzw' }],
+    [finish(encodeLzw(new Uint8Array(100_000))), { codec: 'lzw' }],
     ...goldenSeeds('kv').map((pair) => [pair, { codec: 'protobuf' }] as const),
     ...['10.0.0.1', 'fd00::1:2', '::ffff:1.2.3.4', 'größe €', Buffer.from('\ufeffa: 1\r\n', 'utf16le')].map(
       (text) => [text, { codec: 'text' }] as const,

@@ -1,4 +1,5 @@
 /** A packet after its label: the decoder, the shield, quarantine, and what the gossip view learns. */
+
 import { deepStrictEqual, ok, strictEqual } from 'node:assert';
 import { fateOfMessage } from '../../../src/core/gossip/merge/quarantine.ts';
 import { quarantinePacket } from '../../../src/core/gossip/merge/quarantine-messages.ts';
@@ -7,6 +8,7 @@ import { exploitInPacket } from '../../../src/core/policy/shield.ts';
 import { DATAGRAM_EXPANDED_MAX_BYTES, PACKET_MESSAGES_MAX } from '../../../src/core/protocol/limits.ts';
 import type { Message } from '../../../src/core/protocol/messages.ts';
 import { addCrc, decodePacket, encodeCompound } from '../../../src/core/protocol/packet.ts';
+import { finish } from '../../../src/core/protocol/work.ts';
 import { allocatingAtMost, assertPrintable, sectionsOf } from '../checks.ts';
 import { COMPRESSIONS, compressed, packetSeeds, plainGoldenSeeds, QUARANTINE, SOURCES, viewAfter } from '../gossip.ts';
 import { defineTarget, NO_YES } from '../target.ts';
@@ -47,9 +49,9 @@ export const target = defineTarget({
     allocatingAtMost(allowed(DATAGRAM_EXPANDED_MAX_BYTES), () => exploitInPacket(packet, () => true, true));
     const { messages, failures } = decodePacket(packet);
     ok(messages.length + failures.length <= PACKET_MESSAGES_MAX, 'the messages are within their bound');
-    viewAfter((view) => assertPrintable(inspectPacket(view, source, packet, undefined).excerpt()));
+    viewAfter((view) => assertPrintable(finish(inspectPacket(view, source, packet, undefined)).excerpt()));
 
-    const { packet: left, stripped, dropped } = quarantinePacket(packet, QUARANTINE, source);
+    const { packet: left, stripped, dropped } = finish(quarantinePacket(packet, QUARANTINE, source));
     strictEqual(left === packet, stripped + dropped === 0, 'a packet changes only if something is counted');
     if (exploitInPacket(packet, () => true, isDatagram) !== undefined) return;
     const leftMessages = left === undefined ? [] : decodePacket(left).messages;

@@ -1,4 +1,5 @@
 /** dskit's key-value pairs and ring descriptors, and quarantine's rewriting of them. */
+
 import { deepStrictEqual, ok } from 'node:assert';
 import { stripsInstance } from '../../../src/core/gossip/merge/quarantine.ts';
 import { quarantinePacket } from '../../../src/core/gossip/merge/quarantine-messages.ts';
@@ -12,7 +13,8 @@ import {
   type RingInstance,
 } from '../../../src/core/protocol/dskit-ring.ts';
 import { encodeMessage } from '../../../src/core/protocol/messages.ts';
-import { frame } from '../../core/gossip/frames.ts';
+import { finish } from '../../../src/core/protocol/work.ts';
+import { frame, recordPair } from '../../core/gossip/frames.ts';
 import { value } from '../../core/protocol/golden.ts';
 import { allocatingAtMost, CHUNKINGS, chunksOf } from '../checks.ts';
 import { FOREIGNER, goldenSeeds, QUARANTINE, RING, ringPair, viewAfter } from '../gossip.ts';
@@ -24,18 +26,18 @@ const PAIR_MAX_BYTES = 500;
 
 function readRun(chunks: readonly Uint8Array[]): unknown {
   const pairs: Buffer[] = [];
-  const reader = createKvReader((pair) => pairs.push(Buffer.from(encodeKvPair(pair))), PAIR_MAX_BYTES);
+  const reader = createKvReader((pair) => pairs.push(Buffer.from(finish(encodeKvPair(pair)))), PAIR_MAX_BYTES);
   for (const chunk of chunks) reader.push(chunk);
   return [reader.end(), pairs];
 }
 
 function instancesOf({ codec, value: desc }: KvPair): RingInstance[] | undefined {
-  const instances = allocatingAtMost(2 * DESC_MAX_BYTES, () => decodeRingDesc(codec, desc, DESC_MAX_BYTES));
+  const instances = allocatingAtMost(2 * DESC_MAX_BYTES, () => finish(decodeRingDesc(codec, desc, DESC_MAX_BYTES)));
   return instances.ok ? instances.value : undefined;
 }
 
 function descsOf(pairs: readonly Uint8Array[]): Uint8Array[] {
-  const descs = pairs.map((pair) => decodeSnappy(value(decodeKvPair(pair)).value, DESC_MAX_BYTES));
+  const descs = pairs.map((pair) => finish(decodeSnappy(value(decodeKvPair(pair)).value, DESC_MAX_BYTES)));
   return descs.flatMap((desc) => (desc.ok ? [desc.value] : []));
 }
 
@@ -43,7 +45,7 @@ export const target = defineTarget({
   choices: { bodyIs: ['desc', 'pair', 'run'], direction: ['inbound', 'outbound'], chunking: CHUNKINGS },
   quickRuns: 500,
   seeds() {
-    const pairs = [encodeKvPair(ringPair(RING)), ...goldenSeeds('kv')];
+    const pairs = [finish(encodeKvPair(ringPair(RING))), ...goldenSeeds('kv')];
     return [
       ...descsOf(pairs).map((desc) => [desc] as const),
       ...pairs.map((pair) => [pair, { bodyIs: 'pair' }] as const),
@@ -55,12 +57,12 @@ export const target = defineTarget({
       deepStrictEqual(readRun(chunksOf(body, chunking)), readRun([body]));
       return;
     }
-    const data = bodyIs === 'pair' ? body : encodeKvPair(ringPair(encodeSnappy(body)));
+    const data = bodyIs === 'pair' ? body : finish(encodeKvPair(ringPair(finish(encodeSnappy(body)))));
     const source = frame({ transport: 'dskit', direction });
-    const { packet } = quarantinePacket(encodeMessage({ type: 'user', data }), QUARANTINE, source);
+    const { packet } = finish(quarantinePacket(encodeMessage({ type: 'user', data }), QUARANTINE, source));
     const pair = decodeKvPair(data);
     if (!pair.ok) return;
-    viewAfter((view) => view.kv(source, pair.value));
+    viewAfter((view) => recordPair(view, source, pair.value));
     const before = instancesOf(pair.value);
     if (before === undefined) return;
     ok(packet !== undefined, 'a user message is never dropped');

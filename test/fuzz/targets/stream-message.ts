@@ -1,4 +1,5 @@
 /** The message of a stream: its two decoders, the shield, quarantine, and what the gossip view learns. */
+
 import { deepStrictEqual, ok, strictEqual } from 'node:assert';
 import { quarantinePushPull } from '../../../src/core/gossip/merge/quarantine-messages.ts';
 import { createStreamInspection } from '../../../src/core/gossip/read-gossip.ts';
@@ -11,6 +12,7 @@ import {
   type PushPullNode,
 } from '../../../src/core/protocol/messages.ts';
 import { createStreamReader } from '../../../src/core/protocol/stream-message.ts';
+import { finish } from '../../../src/core/protocol/work.ts';
 import { decodeUserStream } from '../../core/protocol/wire-kit.ts';
 import { allocatingAtMost, assertPrintable, assertSameBytes, CHUNKINGS, chunksOf } from '../checks.ts';
 import { COMPRESSIONS, compressed, plainGoldenSeeds, QUARANTINE, SOURCES, streamSeeds, viewAfter } from '../gossip.ts';
@@ -38,10 +40,10 @@ function readInChunks(chunks: readonly Uint8Array[]) {
     BOUNDS,
   );
   const shield = createStreamShield(LIMITS);
-  let verdict = shield.push(new Uint8Array(0));
+  let verdict = finish(shield.push(new Uint8Array(0)));
   for (const chunk of chunks) {
-    reader.push(chunk);
-    if (verdict.state === 'hold') verdict = shield.push(chunk);
+    finish(reader.push(chunk));
+    if (verdict.state === 'hold') verdict = finish(shield.push(chunk));
   }
   if (verdict.state === 'hold') verdict = shield.end();
   const { state } = reader.end();
@@ -70,13 +72,13 @@ export const target = defineTarget({
     const inspect = (pieces: readonly Uint8Array[]): unknown =>
       viewAfter((view) => {
         const inspection = createStreamInspection(view, source, undefined);
-        for (const piece of pieces) inspection.push(piece);
-        assertPrintable(inspection.end(true).excerpt());
+        for (const piece of pieces) finish(inspection.push(piece));
+        assertPrintable(finish(inspection.end(true)).excerpt());
       });
     const [viewOfChunks, viewOfWhole] = [inspect(chunks), inspect([bytes])];
     if (whole.state === 'done') deepStrictEqual(viewOfChunks, viewOfWhole);
 
-    const { message } = quarantinePushPull(bytes, QUARANTINE, source, LIMITS.decompressedBytes);
+    const { message } = finish(quarantinePushPull(bytes, QUARANTINE, source, LIMITS.decompressedBytes));
     const table = tableOf(bytes);
     if (table === undefined || whole.verdict.state !== 'clear') return;
     // Quarantine relies on the reader to find the end of a table.

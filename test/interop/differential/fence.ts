@@ -1,4 +1,5 @@
 /** A fence at `enforce`, made of the product's packet gate, stream engine and inspection, that is given frames without any socket. */
+
 import type { FrameSource } from '../../../src/core/gossip/gossip.ts';
 import { createQuarantine, NO_QUARANTINE_RULES } from '../../../src/core/gossip/merge/quarantine.ts';
 import { createStreamInspection, inspectPacket, type OpenFrame } from '../../../src/core/gossip/read-gossip.ts';
@@ -9,11 +10,12 @@ import type { RejectReason } from '../../../src/core/policy/reason.ts';
 import { encodeText, hexOf } from '../../../src/core/protocol/codec/text.ts';
 import {
   createKeyring,
-  openSealedPacket,
-  openSealedStream,
+  openSealedPacketInSteps,
+  openSealedStreamInSteps,
   type SealForm,
 } from '../../../src/core/protocol/encryption.ts';
 import { type Message, NODE_STATE, type PushPullNode } from '../../../src/core/protocol/messages.ts';
+import { finish } from '../../../src/core/protocol/work.ts';
 import type { Endpoint, PayloadAccess } from '../../../src/proxy/contract.ts';
 import { CachedPeer } from '../../../src/proxy/judge.ts';
 import { createPacketGate, type PacketGate, passedPacket } from '../../../src/proxy/packets.ts';
@@ -160,13 +162,19 @@ function payloadAccess(view: GossipView, hasKey: boolean, quarantines: boolean):
   const rules = { ...NO_QUARANTINE_RULES, identity: { ...NO_IDENTITY_RULES, names: ['own-*'] } };
   const quarantine = quarantines ? createQuarantine(rules) : undefined;
   const open: OpenFrame | undefined =
-    keyring && (({ kind }, sealed) => (kind === 'packet' ? openSealedPacket : openSealedStream)(keyring, sealed, OWN));
+    keyring &&
+    (({ kind }, sealed) =>
+      (kind === 'packet' ? openSealedPacketInSteps : openSealedStreamInSteps)(keyring, sealed, OWN));
   return {
     keyring: () => keyring,
     reseal: () => hasKey,
     quarantine: () => quarantine,
     room: (rejected) => !rejected,
-    packet: (source, memory, at, end) => void inspectPacket(view, source, memory.subarray(at, end), open),
-    stream: (source) => (source.rejected ? undefined : createStreamInspection(view, source, open)),
+    packet: (source, memory, at, end) => void finish(inspectPacket(view, source, memory.subarray(at, end), open)),
+    stream(source) {
+      if (source.rejected) return undefined;
+      const inspection = createStreamInspection(view, source, open);
+      return { push: (chunk) => finish(inspection.push(chunk)), end: (complete) => finish(inspection.end(complete)) };
+    },
   };
 }

@@ -1,9 +1,11 @@
 /** Makes a frame from a seed: messages, the layers around them, a label, and the transport's framing. Each layer may be odd or damaged. */
+
 import { createCipheriv, createHash } from 'node:crypto';
 import { crc32 } from 'node:zlib';
-import { encodeLzw } from '../../../src/core/protocol/codec/lzw.ts';
+import { encodeLzw } from '../../../src/core/protocol/codec/lzw-encoder.ts';
 import { encodeSnappy } from '../../../src/core/protocol/codec/snappy.ts';
 import { MESSAGE_TYPE } from '../../../src/core/protocol/message-type.ts';
+import { finish } from '../../../src/core/protocol/work.ts';
 import { OWN } from '../../proxy/harness.ts';
 import { Dice } from './dice.ts';
 import { bigEndian, join, type Struct, writeStruct } from './msgpack.ts';
@@ -161,7 +163,7 @@ class FrameWriter {
   #compressed(body: Buffer): Buffer {
     const dice = this.#dice;
     const isSnappy = this.#ring.isDskit ? dice.oneIn(2) : dice.odd(0.5);
-    const Buf = dice.damaged(Buffer.from(isSnappy ? encodeSnappy(body) : encodeLzw(body)));
+    const Buf = dice.damaged(Buffer.from(isSnappy ? finish(encodeSnappy(body)) : finish(encodeLzw(body))));
     return this.#message('compress', { Algo: dice.odd(0.3) ? dice.below(4) : Number(isSnappy), Buf });
   }
 

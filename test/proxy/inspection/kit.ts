@@ -83,7 +83,8 @@ export function createRecorder(wants = Number.POSITIVE_INFINITY) {
   const packets: { readonly source: FrameSource; readonly bytes: Buffer }[] = [];
   const streams: RecordedStream[] = [];
   const inspector: Inspector = {
-    packet(from, bytes) {
+    *packet(from, bytes) {
+      yield bytes.length;
       if (bytes.buffer instanceof SharedArrayBuffer) throw new Error('not a copy');
       packets.push({ source: from, bytes: Buffer.from(bytes) });
     },
@@ -100,7 +101,8 @@ export function createRecorder(wants = Number.POSITIVE_INFINITY) {
       };
       streams.push(stream);
       return {
-        push(chunk, atMs) {
+        *push(chunk, atMs) {
+          yield chunk.length;
           if (stream.complete !== undefined) throw new Error('bytes after the end');
           if (length >= wants) throw new Error('more than it wants');
           chunks.push(Buffer.from(chunk));
@@ -108,7 +110,8 @@ export function createRecorder(wants = Number.POSITIVE_INFINITY) {
           stream.atMs = atMs;
           return length < wants;
         },
-        end(complete) {
+        *end(complete) {
+          yield 0;
           if (stream.complete !== undefined) throw new Error('ended twice');
           stream.complete = complete;
         },

@@ -6,6 +6,7 @@ import { manualHost } from './kit.ts';
 /** A queue that never runs dry. */
 const flood = (bytes: number, onInspect: () => void) => ({
   waiting: () => true,
+  isMidFrame: () => false,
   inspectNext() {
     onInspect();
     return bytes;
@@ -18,6 +19,7 @@ function queueOf(bytes: number, onInspect: (cameMs: number) => void) {
   return {
     frames,
     waiting: () => frames.length > 0,
+    isMidFrame: () => false,
     inspectNext() {
       const cameMs = frames.shift();
       if (cameMs === undefined) return undefined;
@@ -197,7 +199,30 @@ t.test('silence costs next to nothing', async (t) => {
     looks++;
     return false;
   };
-  scheduler.add({ queues: [{ waiting, inspectNext: () => undefined }], bytesPerSecond: 1e6 });
+  scheduler.add({ queues: [{ waiting, isMidFrame: () => false, inspectNext: () => undefined }], bytesPerSecond: 1e6 });
   host.pass(10_000);
   t.ok(looks < 30, `${looks} looks in ten silent seconds`);
+});
+
+t.test('a large frame takes several short runs, and is finished before another begins', async (t) => {
+  const host = manualHost();
+  const slices: string[] = [];
+  const large = (name: string) => {
+    let left = 40;
+    return {
+      waiting: () => left > 0,
+      isMidFrame: () => left > 0 && left < 40,
+      inspectNext() {
+        if (left === 0) return undefined;
+        host.spend(1);
+        slices.push(name);
+        return --left === 0 ? 1_000 : 0;
+      },
+    };
+  };
+  new InspectionScheduler(host).add({ queues: [large('a'), large('b')], bytesPerSecond: 1e6 });
+  host.pass(25, false);
+  t.ok(slices.length > 0 && slices.length < 10);
+  host.pass(5_000, false);
+  t.ok(/^(a{40}b{40}|b{40}a{40})$/.test(slices.join('')));
 });

@@ -1,4 +1,6 @@
 /** Quarantine of streams, and inspection that reads along: requests and answers, passed, rejected, observed. */
+
+import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
 import type { FrameSource } from '../../../src/core/gossip/gossip.ts';
 import { createQuarantine, NO_QUARANTINE_RULES } from '../../../src/core/gossip/merge/quarantine.ts';
@@ -8,6 +10,7 @@ import { compressMessage } from '../../../src/core/protocol/codec/compression.ts
 import { createKeyring, openSealedStream, type SealForm, sealStream } from '../../../src/core/protocol/encryption.ts';
 import { USER_STATE_MAX_BYTES } from '../../../src/core/protocol/limits.ts';
 import { decodePushPull, encodeMessage, encodePushPull } from '../../../src/core/protocol/messages.ts';
+import { SLICE_BYTES } from '../../../src/core/protocol/work.ts';
 import type { PayloadAccess } from '../../../src/proxy/contract.ts';
 import { matches } from '../../matches.ts';
 import { requireLoopbackRange } from '../../platform.ts';
@@ -188,6 +191,8 @@ t.test(
       for (const { socket } of busy) socket.end(large.subarray(-1));
       await Promise.all(busy.map((dialler) => dialler.ended()));
       await fence.idle();
+      // Packets reach inspection in slices, which continue after their connections have closed.
+      for (let turn = 0; turn < (busy.length * large.length) / SLICE_BYTES; turn++) await setImmediate();
       const ofBusy = inspected.filter((address) => address === '127.0.0.2').length;
       t.ok(ofBusy > 0 && ofBusy <= 6, `${mark}: ${ofBusy} of ${busy.length} fitted`);
       t.strictSame(

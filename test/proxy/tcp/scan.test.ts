@@ -10,6 +10,7 @@ import { createQuarantine, NO_QUARANTINE_RULES } from '../../../src/core/gossip/
 import { createKeyring } from '../../../src/core/protocol/encryption.ts';
 import { encodeLabelHeader } from '../../../src/core/protocol/label.ts';
 import { encodePushPull } from '../../../src/core/protocol/messages.ts';
+import { finish, join } from '../../../src/core/protocol/work.ts';
 import type { PacketPayload } from '../../../src/proxy/packets.ts';
 import { nodeMd5, PacketScan } from '../../../src/proxy/tcp/packet-scan.ts';
 import { createStreamScan, needsScan, type StreamRules, type StreamScan } from '../../../src/proxy/tcp/scan.ts';
@@ -76,11 +77,11 @@ function feed(scan: StreamScan, chunks: readonly Uint8Array[]): Buffer {
   let at = 0;
   for (const chunk of chunks) {
     at += chunk.length;
-    if (scan.push(chunk)) break;
+    if (finish(scan.push(chunk))) break;
   }
   const all = Buffer.concat(chunks);
-  if (at === all.length) scan.end();
-  const { bytes, resealed } = scan.release({ labelled: true, form: undefined });
+  if (at === all.length) finish(scan.end());
+  const { bytes, resealed } = finish(scan.release({ labelled: true, form: undefined }));
   return resealed || bytes === undefined ? Buffer.alloc(0) : Buffer.concat([...bytes, all.subarray(at)]);
 }
 
@@ -115,12 +116,12 @@ t.test('encrypted ones are decrypted, and encrypted again in the form that is as
     const rules = rulesOf(golden);
     const message = messageOf(golden);
     const first = createStreamScan(rules);
-    first.push(message);
-    const changed = first.release({ labelled: false, form: 'empty' });
+    finish(first.push(message));
+    const changed = finish(first.release({ labelled: false, form: 'empty' }));
     t.equal(changed.resealed, true);
     const [sealed = Buffer.alloc(0)] = changed.bytes ?? [];
     const second = createStreamScan(rules);
-    second.push(sealed);
+    finish(second.push(sealed));
     const [one, other] = [first.opened(), second.opened()];
     t.strictSame([other?.form, other?.version, other?.key], ['empty', one?.version, one?.key]);
     t.equal(sealed.length, message.length, 'the same version seals to the same length');
@@ -175,7 +176,7 @@ const SHAPES: fc.Arbitrary<Shape> = fc.record({
 
 /** Changes nothing. */
 function insideOf(body: Uint8Array): PacketPayload {
-  const payload = { findExploit: () => undefined, rewrite: () => body, isProbe: () => false };
+  const payload = { *findExploitInSteps() {}, rewrite: () => join([body]), isProbe: () => false };
   return payload as unknown as PacketPayload;
 }
 
@@ -192,10 +193,10 @@ t.test('digests fit what goes on, wherever in memory the label and the pieces of
     memory.set(label, labelAt);
     const receivedLabel = memory.subarray(labelAt, labelAt + label.length);
     const scan = new PacketScan({ receivedLabel, labelHeader: HEADER, md5: nodeMd5, payload: insideOf });
-    for (const chunk of chunked(memory.subarray(packetAt, packetAt + packet.length), cuts)) scan.push(chunk);
-    if (scan.isWhole() !== isRight) return false;
-    scan.end();
-    const { bytes } = scan.release({ labelled: labels, form: undefined });
+    for (const chunk of chunked(memory.subarray(packetAt, packetAt + packet.length), cuts)) finish(scan.push(chunk));
+    if (finish(scan.isWhole()) !== isRight) return false;
+    finish(scan.end());
+    const { bytes } = finish(scan.release({ labelled: labels, form: undefined }));
     const sent = Buffer.concat(bytes ?? []);
     const fits = md5(labels ? HEADER : NO_LABEL, body).equals(sent.subarray(body.length));
     return sent.length === packet.length && sent.subarray(0, body.length).equals(body) && fits === isRight;

@@ -6,7 +6,7 @@ import type { GossipView } from '../../../src/core/gossip/view.ts';
 import type { Stage } from '../../../src/core/policy/stage.ts';
 import { dnsRow } from '../../control/adoption/readiness/evidence-rows.ts';
 import { changed } from '../../control/fence/state-kit.ts';
-import { addressBytes, alive, appFrame, frame, ping, suspect } from '../../core/gossip/frames.ts';
+import { addressBytes, alive, appFrame, frame, ping, recordPair, suspect } from '../../core/gossip/frames.ts';
 import { ringPair } from '../../core/gossip/merged-ring.ts';
 import { fedFence } from '../admin/overview/fed-fence.ts';
 import { UNFENCED } from './scenes.ts';
@@ -75,7 +75,7 @@ export function fenceOf({ stage = 'observe', app = 'plain', members }: Scene): F
     if (kind === 'nat_without_fence' || kind === 'advertises_loopback')
       gossip.message(from(pod), { ...ping('prod-0', name), SourceAddr: addressBytes(address) });
     if (kind !== 'apart' && kind !== 'foreign')
-      gossip.kv(from(pod), ringPair(name, registered[kind] ?? pod, fence.context.now()));
+      recordPair(gossip, from(pod), ringPair(name, registered[kind] ?? pod, fence.context.now()));
     if (round > 0) return;
     if (address === pod && kind !== 'foreign')
       fence.reports.set(name, { outcome: 'fence', stage, starting: false, atMs: fence.context.now() });
@@ -100,7 +100,7 @@ export function fenceOf({ stage = 'observe', app = 'plain', members }: Scene): F
     for (const [i, kind] of members.entries()) play(kind, i, round);
     if (app === 'claimed_by_other_ring') fence.claim('prod-0', appAddress);
     gossip.message(appFrame({ atMs: fence.context.now() }), alive('prod-0', appAddress, { Incarnation: 2 }));
-    gossip.kv(from('10.0.0.1'), ringPair('prod-0', appAddress, fence.context.now()));
+    recordPair(gossip, from('10.0.0.1'), ringPair('prod-0', appAddress, fence.context.now()));
   }
   return changed(fence, {
     adoption: {

@@ -1,9 +1,10 @@
 /** The findings about a ring's own health, from gossip to the headline and the object. test/interop/health.test.ts has real members. */
+
 import t from 'tap';
 import { eventsOf } from '../../../src/modes/leader/events.ts';
 import { createCorrectedClock } from '../../base/process/fake-clock.ts';
 import { changed, type StateChange } from '../../control/fence/state-kit.ts';
-import { alive, appFrame, dead, ping, START_MS } from '../../core/gossip/frames.ts';
+import { alive, appFrame, dead, ping, recordPair, START_MS } from '../../core/gossip/frames.ts';
 import { BASE, ringPair } from '../../core/gossip/merged-ring.ts';
 import { matches } from '../../matches.ts';
 import { gatewayState } from '../admin/gateway-state.ts';
@@ -15,7 +16,11 @@ import { overNodes, overviewAt, UNFENCED } from './scenes.ts';
 function afterDeath(seconds: number, id = 'prod-7', isStillNamed = true, clockErrorMs = 0) {
   const fence = { ...fedFence(), env: { clock: createCorrectedClock(START_MS - clockErrorMs, clockErrorMs) } };
   const name = (one: string, address: string, beatMs: number) =>
-    fence.inspection.gossip?.kv({ ...BASE, atMs: fence.context.now() }, ringPair(one, address, beatMs - clockErrorMs));
+    recordPair(
+      fence.inspection.gossip,
+      { ...BASE, atMs: fence.context.now() },
+      ringPair(one, address, beatMs - clockErrorMs),
+    );
   fence.hear(alive(id, '10.0.0.7'));
   name(id, '10.0.0.7', START_MS);
   fence.hear(dead(id));
@@ -73,7 +78,7 @@ async function withKeys(
 ) {
   const fence = fedFence();
   const name = (key: string, pair: ReturnType<typeof ringPair>) =>
-    fence.inspection.gossip?.kv({ ...BASE, atMs: fence.context.now() }, { ...pair, key });
+    recordPair(fence.inspection.gossip, { ...BASE, atMs: fence.context.now() }, { ...pair, key });
   for (let s = 0; s < 120; s += 10) {
     fence.pass(10_000);
     for (const key of live) name(key, ringPair('prod-0', '10.0.0.0', fence.context.now()));

@@ -1,4 +1,5 @@
 /** The findings about partition rings, from gossip to the GossipRing. test/interop/partitions.test.ts has real members. */
+
 import t from 'tap';
 import type { FenceState } from '../../../src/control/fence/state.ts';
 import type { RingPod } from '../../../src/control/ring/orphans.ts';
@@ -6,7 +7,7 @@ import type { KvPair } from '../../../src/core/protocol/dskit-ring.ts';
 import { eventsOf } from '../../../src/modes/leader/events.ts';
 import { isNotable } from '../../../src/report/findings/finding.ts';
 import { changed } from '../../control/fence/state-kit.ts';
-import { frame, START_MS } from '../../core/gossip/frames.ts';
+import { frame, recordPair, START_MS } from '../../core/gossip/frames.ts';
 import { ringPair } from '../../core/gossip/merged-ring.ts';
 import { owner, partition, partitionPair } from '../../core/gossip/ring-desc-fixture.ts';
 import { matches } from '../../matches.ts';
@@ -22,7 +23,7 @@ const PODS: readonly RingPod[] = ['prod-0', 'prod-1', 'prod-2'].map((name) => ({
 function fenceWith(pairs: readonly KvPair[], afterMs = 60_000, kind: 'stream' | 'packet' = 'stream') {
   const fence = fedFence();
   fence.pass(afterMs);
-  for (const pair of pairs) fence.inspection.gossip?.kv(frame({ atMs: fence.context.now(), kind }), pair);
+  for (const pair of pairs) recordPair(fence.inspection.gossip, frame({ atMs: fence.context.now(), kind }), pair);
   return fence;
 }
 
@@ -80,8 +81,8 @@ t.test("another cluster's owners are named, escaped, unless we use their IDs too
     const fence = fedFence();
     fence.merge(`${id}-0a1b2c3d`, '10.9.0.1');
     const source = frame({ atMs: fence.context.now(), kind: 'stream' });
-    fence.inspection.gossip?.kv(source, ringPair(id, '10.9.0.1', source.atMs));
-    fence.inspection.gossip?.kv(source, partitionPair({ ...HEALTHY, owners: [...HEALTHY.owners, owner(id)] }));
+    recordPair(fence.inspection.gossip, source, ringPair(id, '10.9.0.1', source.atMs));
+    recordPair(fence.inspection.gossip, source, partitionPair({ ...HEALTHY, owners: [...HEALTHY.owners, owner(id)] }));
     return (await findingsOf(fence)).find(({ code }) => code === 'foreign_partition_owners')?.text;
   };
   matches(t, await textOf('dev\u001b-1'), /own partitions in collectors\/livestore-partitions: dev\\x1b-1\. /);

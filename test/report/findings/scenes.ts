@@ -1,4 +1,5 @@
 /** Rings with chosen troubles, at a sidecar or over several nodes. Gateways and leader are the real ones, and speak JSON with each other. */
+
 import { readiness } from '../../../src/control/adoption/readiness/readiness.ts';
 import type { FenceState } from '../../../src/control/fence/state.ts';
 import type { ClusterRing, OpenPodPorts } from '../../../src/control/telemetry/gateway-state.ts';
@@ -14,7 +15,7 @@ import type { ProcessState } from '../../../src/report/admin/state.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
 import { row, situation } from '../../control/adoption/readiness/evidence-rows.ts';
 import { changed, fenceState, IDLE, type StateChange } from '../../control/fence/state-kit.ts';
-import { alive, frame } from '../../core/gossip/frames.ts';
+import { alive, frame, recordPair } from '../../core/gossip/frames.ts';
 import { partition, partitionPair } from '../../core/gossip/ring-desc-fixture.ts';
 import { gatewayState, podState } from '../admin/gateway-state.ts';
 import { processOf } from '../admin/helpers.ts';
@@ -65,9 +66,9 @@ export function troubledFence(stage: Stage, troubles: readonly Trouble[], app = 
   }
   const pushPull = frame({ atMs: fence.context.now(), kind: 'stream' });
   const unowned = partitionPair({ partitions: [partition(0)] });
-  if (troubles.includes('partition_without_owner')) fence.inspection.gossip?.kv(pushPull, unowned);
+  if (troubles.includes('partition_without_owner')) recordPair(fence.inspection.gossip, pushPull, unowned);
   if (troubles.includes('partition_ring_unread'))
-    fence.inspection.gossip?.kv(pushPull, { ...unowned, key: 'malformed', value: Uint8Array.of(0xff) });
+    recordPair(fence.inspection.gossip, pushPull, { ...unowned, key: 'malformed', value: Uint8Array.of(0xff) });
   if (troubles.includes('state_near_limit')) {
     const header = { nodes: 0, userStateBytes: 16 * 2 ** 20, join: false };
     fence.inspection.gossip?.pushPull({ ...pushPull, answer: true }, header);

@@ -6,9 +6,10 @@
  * Input that memberlist cannot parse is left unchanged, because memberlist ignores it. Input beyond the decoder's
  * limits is also left unchanged, because the exploit filter (policy/shield.ts) rejects it.
  */
+
 import {
   compressAlgorithm,
-  compressMessage,
+  compressMessageInSteps,
   decompressMessage,
   expandedLeftAfter,
 } from '../../protocol/codec/compression.ts';
@@ -31,13 +32,14 @@ import {
 import { MESSAGE_TYPE } from '../../protocol/message-type.ts';
 import {
   decodeMessage,
-  decompressStream,
+  decompressStreamInSteps,
   type Message,
   NODE_STATE,
   PUSH_PULL_HEADER,
   PUSH_PULL_NODE,
 } from '../../protocol/messages.ts';
-import { addCrc, decodeCompound, encodeCompound, removeCrc } from '../../protocol/packet.ts';
+import { crcHeader, decodeCompound, encodeCompound, MESSAGE_COST, removeCrc } from '../../protocol/packet.ts';
+import { join, type Work } from '../../protocol/work.ts';
 import { type FrameSource, isFromPeer } from '../gossip.ts';
 import { readsUserMessages } from '../read-gossip.ts';
 import {
@@ -60,7 +62,7 @@ interface QuarantinedPacket {
   readonly dropped: number;
 }
 
-interface Work extends KvWork {
+interface Filtering extends KvFiltering {
   readonly part: PacketPart;
   dropped: number;
   visitsLeft: number;
@@ -91,76 +93,83 @@ export type PacketPart = 'all' | 'vital' | 'broadcasts';
  * Applies quarantine to a packet. Also removes every message that is not in `part`, even if the message is about one of
  * our own members. Never throws.
  */
-export function quarantinePacket(
+export function* quarantinePacket(
   packet: Uint8Array,
   set: QuarantineSet,
   way: FrameWay,
   part: PacketPart = 'all',
-): QuarantinedPacket {
+): Work<QuarantinedPacket> {
   const body = removeCrc(packet);
   if (!body.ok || UNTOUCHED.has(body.value[0])) return { packet, stripped: 0, dropped: 0 };
   const bounds = { visitsLeft: PACKET_MESSAGES_MAX, expandedLeft: PACKET_EXPANDED_MAX_BYTES };
-  const work = { set, way, part, stripped: 0, dropped: 0, ...bounds };
-  const kept = visit(body.value, 0, work);
-  const { stripped, dropped } = work;
+  const filtering = { set, way, part, stripped: 0, dropped: 0, ...bounds };
+  const kept = yield* visit(body.value, 0, filtering);
+  const { stripped, dropped } = filtering;
   if (kept === body.value) return { packet, stripped, dropped };
-  return { packet: kept === undefined || body.value === packet ? kept : addCrc(kept), stripped, dropped };
+  return {
+    packet: kept === undefined || body.value === packet ? kept : yield* join([crcHeader(kept), kept]),
+    stripped,
+    dropped,
+  };
 }
 
 /** Filters one message. Returns the same object if nothing was removed, or undefined if nothing is left. */
-function visit(command: Uint8Array, depth: number, work: Work): Uint8Array | undefined {
-  if (work.visitsLeft-- <= 0) return command;
+function* visit(command: Uint8Array, depth: number, filtering: Filtering): Work<Uint8Array | undefined> {
+  if (filtering.visitsLeft-- <= 0) return command;
   const type = command[0];
-  if (type === MESSAGE_TYPE.compound) return depth < PACKET_DEPTH_MAX ? visitCompound(command, depth, work) : command;
-  if (type === MESSAGE_TYPE.compress) return depth < PACKET_DEPTH_MAX ? visitCompress(command, depth, work) : command;
-  if (work.part === (FOR_MEMBERS_ONLY.has(type) ? 'vital' : 'broadcasts')) return undefined;
+  if (type === MESSAGE_TYPE.compound)
+    return depth < PACKET_DEPTH_MAX ? yield* visitCompound(command, depth, filtering) : command;
+  if (type === MESSAGE_TYPE.compress)
+    return depth < PACKET_DEPTH_MAX ? yield* visitCompress(command, depth, filtering) : command;
+  if (filtering.part === (FOR_MEMBERS_ONLY.has(type) ? 'vital' : 'broadcasts')) return undefined;
   if (UNTOUCHED.has(type)) return command;
-  if (type === MESSAGE_TYPE.user) return visitUser(command, work);
+  if (type === MESSAGE_TYPE.user) return yield* visitUser(command, filtering);
   const message = decodeMessage(command);
   if (!message.ok) return command;
-  const fate = fateInPacket(message.value, work);
+  const fate = fateInPacket(message.value, filtering);
   if (fate === 'pass') return command;
-  if (fate === 'strip') work.stripped++;
-  else work.dropped++;
+  if (fate === 'strip') filtering.stripped++;
+  else filtering.dropped++;
   return undefined;
 }
 
-function fateInPacket(message: Message, { set, way }: Work): EntryFate {
+function fateInPacket(message: Message, { set, way }: Filtering): EntryFate {
   if (message.type === 'dead' && set.isDeclaredLeft(message.Node)) return 'drop';
   if (message.type === 'alive' && !isFromPeer(way) && set.isWithheld(message.Addr)) return 'strip';
   return fateOfMessage(message, set);
 }
 
-function visitUser(command: Uint8Array, work: Work): Uint8Array {
-  if (!readsUserMessages(work.way)) return command;
+function* visitUser(command: Uint8Array, filtering: Filtering): Work<Uint8Array> {
+  if (!readsUserMessages(filtering.way)) return command;
   const pair = command.subarray(1);
-  const left = quarantinePair(pair, work);
-  return left === pair ? command : Buffer.concat([command.subarray(0, 1), left]);
+  const left = yield* quarantinePair(pair, filtering);
+  return left === pair ? command : yield* join([command.subarray(0, 1), left]);
 }
 
-function visitCompound(command: Uint8Array, depth: number, work: Work): Uint8Array | undefined {
+function* visitCompound(command: Uint8Array, depth: number, filtering: Filtering): Work<Uint8Array | undefined> {
   const compound = decodeCompound(command);
   if (!compound.ok) return command;
   const { parts } = compound.value;
   const kept: Uint8Array[] = [];
   let changed = false;
   for (const part of parts) {
-    const left = visit(part, depth + 1, work);
+    const left = yield* visit(part, depth + 1, filtering);
     if (left !== part) changed = true;
     if (left !== undefined) kept.push(left);
+    yield MESSAGE_COST;
   }
   if (!changed) return command;
   return kept.length === 0 ? undefined : encodeCompound(kept);
 }
 
-function visitCompress(command: Uint8Array, depth: number, work: Work): Uint8Array | undefined {
-  const inner = decompressMessage(command, work.expandedLeft);
-  work.expandedLeft = expandedLeftAfter(work.expandedLeft, inner);
+function* visitCompress(command: Uint8Array, depth: number, filtering: Filtering): Work<Uint8Array | undefined> {
+  const inner = yield* decompressMessage(command, filtering.expandedLeft);
+  filtering.expandedLeft = expandedLeftAfter(filtering.expandedLeft, inner);
   const algorithm = compressAlgorithm(command);
   if (!inner.ok || algorithm === undefined) return command;
-  const left = visit(inner.value, depth + 1, work);
+  const left = yield* visit(inner.value, depth + 1, filtering);
   if (left === inner.value) return command;
-  return left === undefined ? undefined : compressMessage(left, algorithm);
+  return left === undefined ? undefined : yield* compressMessageInSteps(left, algorithm);
 }
 
 interface QuarantinedStream {
@@ -180,23 +189,27 @@ interface QuarantinedStream {
  * retries over TCP after UDP got no response. memberlist does not read any bytes after the message, and this function
  * keeps them. Never throws.
  */
-export function quarantinePushPull(
+export function* quarantinePushPull(
   message: Uint8Array,
   set: QuarantineSet,
   source: FrameSource,
   decompressedMax?: number,
-): QuarantinedStream {
+): Work<QuarantinedStream> {
   const untouched = { message, stripped: 0, dropped: 0 };
-  const opened = decompressStream(message, decompressedMax);
+  const opened = yield* decompressStreamInSteps(message, decompressedMax);
   if (!opened.ok) return untouched;
   const plain = opened.value.message;
   if (plain[0] === MESSAGE_TYPE.ping) return quarantinePing(message, plain, set);
   if (plain[0] !== MESSAGE_TYPE.pushPull) return untouched;
-  const table = strippedTable(plain, set, source);
+  const table = yield* strippedTable(plain, set, source);
   if (table === undefined) return untouched;
   const { bytes, stripped, dropped } = table;
   const algorithm = opened.value.compressed ? compressAlgorithm(message) : undefined;
-  return { message: algorithm === undefined ? bytes : compressMessage(bytes, algorithm), stripped, dropped };
+  return {
+    message: algorithm === undefined ? bytes : yield* compressMessageInSteps(bytes, algorithm),
+    stripped,
+    dropped,
+  };
 }
 
 function quarantinePing(message: Uint8Array, plain: Uint8Array, set: QuarantineSet): QuarantinedStream {
@@ -215,11 +228,13 @@ interface RowAt {
   readonly isAccusation: boolean;
 }
 
+type StrippedTable = Omit<QuarantinedStream, 'message'> & { readonly bytes: Uint8Array };
+
 /**
  * Applies quarantine to a push/pull. Returns undefined if nothing was removed, or if the message is incomplete. The
  * remaining rows of its member list keep their exact bytes.
  */
-function strippedTable(plain: Uint8Array, set: QuarantineSet, source: FrameSource) {
+function* strippedTable(plain: Uint8Array, set: QuarantineSet, source: FrameSource): Work<StrippedTable | undefined> {
   const read = decodeStruct(plain, 1, PUSH_PULL_HEADER);
   if (!read.ok) return undefined;
   const { Nodes, UserStateLen, Join } = read.value.fields;
@@ -241,6 +256,7 @@ function strippedTable(plain: Uint8Array, set: QuarantineSet, source: FrameSourc
       else hasPassingMember = true;
     }
     at = end;
+    yield MESSAGE_COST;
   }
   // A table always lists its writer. If every member would be withheld, the app advertises an address that the fence
   // does not know, and its join would have no effect without that row.
@@ -249,23 +265,23 @@ function strippedTable(plain: Uint8Array, set: QuarantineSet, source: FrameSourc
   const removed = writer.isForeignWriter() ? doubted : foreignAlive;
   const end = at + UserStateLen;
   if (plain.length < end) return undefined;
-  const work = { set, way: source, stripped: 0, expandedLeft: PACKET_EXPANDED_MAX_BYTES };
+  const filtering = { set, way: source, stripped: 0, expandedLeft: PACKET_EXPANDED_MAX_BYTES };
   const userState = plain.subarray(at, end);
-  const state = readsUserMessages(source) ? quarantineState(userState, work) : userState;
-  if (removed.length + work.stripped === 0) return undefined;
+  const state = readsUserMessages(source) ? yield* quarantineState(userState, filtering) : userState;
+  if (removed.length + filtering.stripped === 0) return undefined;
   const header = { Nodes: Nodes - removed.length, UserStateLen: state.length, Join };
   const head = encodeStruct(header, PUSH_PULL_HEADER);
   // The remaining rows are copied in contiguous runs, so that a table of thousands needs few subarrays.
   const starts = [read.value.end, ...removed.map((row) => row.end)];
   const rows = starts.map((start, i) => plain.subarray(start, removed[i]?.at ?? at));
-  const bytes = Buffer.concat([plain.subarray(0, 1), head, ...rows, state, plain.subarray(end)]);
-  return { bytes, stripped: foreignAlive.length + work.stripped, dropped: removed.length - foreignAlive.length };
+  const bytes = yield* join([plain.subarray(0, 1), head, ...rows, state, plain.subarray(end)]);
+  return { bytes, stripped: foreignAlive.length + filtering.stripped, dropped: removed.length - foreignAlive.length };
 }
 
 const LENGTH_BYTES = 4;
 
 /** The state that is shared while quarantine filters the dskit key-value pairs of one packet or stream. */
-interface KvWork {
+interface KvFiltering {
   readonly set: QuarantineSet;
   readonly way: FrameWay;
   /** The number of foreign instances that quarantine removed or marked as LEFT. */
@@ -285,17 +301,17 @@ interface KvWork {
  * Partition rings are never changed. Their owners have no address, and two clusters can use the same owner IDs and
  * partition numbers, so removing an entry could remove one of ours.
  */
-function quarantinePair(bytes: Uint8Array, work: KvWork): Uint8Array {
-  const { set, way } = work;
+function* quarantinePair(bytes: Uint8Array, filtering: KvFiltering): Work<Uint8Array> {
+  const { set, way } = filtering;
   if (set.instances.isEmpty) return bytes;
   const pair = decodeKvPair(bytes);
   if (!pair.ok || pair.value.codec !== RING_CODEC) return bytes;
-  const desc = decodeSnappy(pair.value.value, work.expandedLeft);
+  const desc = yield* decodeSnappy(pair.value.value, filtering.expandedLeft);
   if (!desc.ok) return bytes;
-  work.expandedLeft -= desc.value.length;
+  filtering.expandedLeft -= desc.value.length;
   const byPeer = isFromPeer(way);
   let stripped = 0;
-  const left = filterRingDesc(desc.value, {
+  const left = yield* filterRingDesc(desc.value, {
     mayDrop: set.instances.hasId,
     drops(instance) {
       const strips = stripsInstance(instance, set, byPeer);
@@ -305,18 +321,18 @@ function quarantinePair(bytes: Uint8Array, work: KvWork): Uint8Array {
   });
   const held = byPeer ? set.held(pair.value.key) : [];
   if (left === undefined || stripped + held.length === 0) return bytes;
-  work.stripped += stripped + held.length;
+  filtering.stripped += stripped + held.length;
   // If an instance ID appears twice, dskit uses the last entry. So put the tombstones first: if one of our instances
   // has the same ID as a tombstone, our instance wins.
-  const value = encodeSnappy(Buffer.concat([...held.map(encodeTombstone), left]));
-  return encodeKvPair({ ...pair.value, value });
+  const value = yield* encodeSnappy(yield* join([...held.map(encodeTombstone), left]));
+  return yield* encodeKvPair({ ...pair.value, value });
 }
 
 /**
  * Applies quarantine to a push/pull's user state. The state is a sequence of dskit key-value pairs, each preceded by
  * its 32-bit length. Everything from the first incomplete pair onwards is left unchanged.
  */
-function quarantineState(state: Uint8Array, work: KvWork): Uint8Array {
+function* quarantineState(state: Uint8Array, filtering: KvFiltering): Work<Uint8Array> {
   const view = new DataView(state.buffer, state.byteOffset, state.length);
   const parts: Uint8Array[] = [];
   let keptFrom = 0;
@@ -325,12 +341,13 @@ function quarantineState(state: Uint8Array, work: KvWork): Uint8Array {
     const end = from + view.getUint32(at);
     if (end > state.length) break;
     const pair = state.subarray(from, end);
-    const left = quarantinePair(pair, work);
+    const left = yield* quarantinePair(pair, filtering);
     if (left !== pair) {
       parts.push(state.subarray(keptFrom, at), encodeLength(left), left);
       keptFrom = end;
     }
     at = end;
+    yield MESSAGE_COST;
   }
-  return keptFrom === 0 ? state : Buffer.concat([...parts, state.subarray(keptFrom)]);
+  return keptFrom === 0 ? state : yield* join([...parts, state.subarray(keptFrom)]);
 }

@@ -5,8 +5,10 @@
 
 import { MESSAGE_TYPE } from '../message-type.ts';
 import { type CodecReason, failed, type Parsed } from '../reason.ts';
-import { decodeLzw, encodeLzw } from './lzw.ts';
-import { decodeStruct, encodeStruct, type Schema } from './msgpack.ts';
+import { atOnce, join, type Work } from '../work.ts';
+import { decodeLzw } from './lzw.ts';
+import { encodeLzw } from './lzw-encoder.ts';
+import { decodeStruct, encodeRawHead, encodeStruct, type Schema } from './msgpack.ts';
 import { decodeSnappy, encodeSnappy } from './snappy.ts';
 
 const COMPRESS_SCHEMA = { fields: { Algo: 'u8', Buf: 'bytes' } } as const satisfies Schema;
@@ -21,17 +23,21 @@ export const COMPRESS_ALGORITHM = { lzw: 0, snappy: 1 } as const;
  * Decompresses a compress message into a new buffer of at most `maxBytes`. Never throws. Empty content is refused as
  * `empty`, because on a stream it crashes memberlist up to v0.6.0.
  */
-export function decompressMessage(message: Uint8Array, maxBytes: number): Parsed<Uint8Array> {
+export function* decompressMessage(message: Uint8Array, maxBytes: number): Work<Parsed<Uint8Array>> {
   if (message[0] !== MESSAGE_TYPE.compress) return failed(message.length === 0 ? 'empty' : 'type_unexpected', 0);
   const body = decodeStruct(message, 1, COMPRESS_SCHEMA);
   if (!body.ok) return body;
   const { Algo, Buf } = body.value.fields;
   if (Algo !== COMPRESS_ALGORITHM.lzw && Algo !== COMPRESS_ALGORITHM.snappy) return failed('compress_algorithm', 1);
-  const inner = Algo === COMPRESS_ALGORITHM.lzw ? decodeLzw(Buf, maxBytes) : decodeSnappy(Buf, maxBytes);
+  const inner = yield* decompress(Buf, Algo, maxBytes);
   // `truncated` would tell the caller that more input could help. The Buf field is already complete, so return a
   // different reason.
   if (!inner.ok) return failed(inner.reason === 'truncated' ? 'lzw_truncated' : inner.reason, 1);
   return inner.value.length === 0 ? failed('empty', 1) : inner;
+}
+
+export function decompress(bytes: Uint8Array, algorithm: 0 | 1, maxBytes: number): Work<Parsed<Uint8Array>> {
+  return algorithm === COMPRESS_ALGORITHM.lzw ? decodeLzw(bytes, maxBytes) : decodeSnappy(bytes, maxBytes);
 }
 
 /** The failures that occur after decompression has started, and therefore cost CPU time. */
@@ -55,7 +61,11 @@ export function compressAlgorithm(message: Uint8Array): 0 | 1 | undefined {
 }
 
 /** Wraps `message` in a compress message, in a new buffer. */
-export function compressMessage(message: Uint8Array, algorithm: 0 | 1): Uint8Array {
-  const Buf = algorithm === COMPRESS_ALGORITHM.lzw ? encodeLzw(message) : encodeSnappy(message);
-  return Buffer.concat([Uint8Array.of(MESSAGE_TYPE.compress), encodeStruct({ Algo: algorithm, Buf }, COMPRESS_SCHEMA)]);
+export function* compressMessageInSteps(message: Uint8Array, algorithm: 0 | 1): Work<Uint8Array> {
+  const buf = yield* algorithm === COMPRESS_ALGORITHM.lzw ? encodeLzw(message) : encodeSnappy(message);
+  // Buf is the last field. An empty one is encoded as the single byte nil, which the real value replaces.
+  const head = encodeStruct({ Algo: algorithm, Buf: new Uint8Array(0) }, COMPRESS_SCHEMA).subarray(0, -1);
+  return yield* join([Uint8Array.of(MESSAGE_TYPE.compress), head, encodeRawHead(buf.length), buf]);
 }
+
+export const compressMessage = atOnce(compressMessageInSteps);

@@ -3,32 +3,21 @@
  * push/pull this way. Codes have 9 to 12 bits. Code 256 clears the table, and code 257 ends the data. A single 12-bit
  * code can expand to 4 KiB, so the decoder limits the size of its output.
  */
-import { type CodecReason, failed, type Parsed } from '../reason.ts';
+
+import { type CodecFailure, type CodecReason, failed, type Parsed } from '../reason.ts';
+import { join, SLICE_BYTES, type Work } from '../work.ts';
 
 const LITERALS = 256;
-const CLEAR = 256;
-const END = 257;
-const MIN_WIDTH = 9;
-const MAX_WIDTH = 12;
+export const LZW_CODES = { clear: 256, end: 257, minWidth: 9, maxWidth: 12 } as const;
+const { clear: CLEAR, end: END, minWidth: MIN_WIDTH, maxWidth: MAX_WIDTH } = LZW_CODES;
 const TABLE = 1 << MAX_WIDTH;
 const NONE = -1;
 
-/** How much output a streaming decoder emits at a time. One code expands to at most 4 KiB. */
-const PIECE_BYTES = 64 * 1024;
-const FIRST_PIECE_BYTES = 4 * 1024;
+/** The most output that one code stands for. */
+const STRING_MAX_BYTES = TABLE;
 
 /** Receives the output in order. `piece` is valid only during the call. */
 type Emit = (piece: Uint8Array) => void;
-
-export interface LzwDecoder {
-  /**
-   * Decodes the next chunk. On failure it returns the reason, and the decoder cannot be used any further. As in Go,
-   * data after the end code is ignored.
-   */
-  push(chunk: Uint8Array, emit: Emit): CodecReason | undefined;
-  /** Whether the end code has been read. */
-  ended(): boolean;
-}
 
 /** What a decoder keeps between chunks: the table, the bits of an incomplete code, and the output. */
 class State {
@@ -45,9 +34,9 @@ class State {
   bits = 0;
   bitCount = 0;
   ended = false;
-  /** Input bytes read by the last call of decode. */
+  /** How much of the current chunk has been read. */
   taken = 0;
-  out: Uint8Array = new Uint8Array(0);
+  readonly out = new Uint8Array(SLICE_BYTES + STRING_MAX_BYTES);
   written = 0;
 
   reset(): void {
@@ -57,28 +46,21 @@ class State {
     this.bits = 0;
     this.bitCount = 0;
     this.ended = false;
-    this.taken = 0;
-    this.written = 0;
   }
 }
 
 /**
- * Decodes until the input runs out or the end code is read. `state.out` may hold up to `outMax` bytes. If another
- * `size` bytes do not fit, this calls `makeRoom(size)`, which must grow or flush the output and return the new maximum.
+ * Decodes one slice of `bytes`, from `state.taken` on, and writes at most `maxBytes` to the start of `state.out`. It
+ * stops early at the end code.
  */
-function decode(
-  state: State,
-  bytes: Uint8Array,
-  outMax: number,
-  makeRoom: (size: number) => number,
-): CodecReason | undefined {
-  let max = outMax;
+function decode(state: State, bytes: Uint8Array, maxBytes: number): CodecReason | undefined {
   const { suffix, prefix, lengths } = state;
-  let { width, highest, last, bits, bitCount } = state;
-  let at = 0;
+  let { width, highest, last, bits, bitCount, taken: at } = state;
+  const end = Math.min(bytes.length, at + SLICE_BYTES);
+  state.written = 0;
   let reason: CodecReason | undefined;
-  for (;;) {
-    while (bitCount < width && at < bytes.length) {
+  while (state.written < SLICE_BYTES) {
+    while (bitCount < width && at < end) {
       bits |= (bytes[at++] as number) << bitCount;
       bitCount += 8;
     }
@@ -105,12 +87,9 @@ function decode(
     const completes = code === highest && last !== NONE;
     const base = completes ? last : code;
     const size = (lengths[base] as number) + (completes ? 1 : 0);
-    if (state.written + size > max) {
-      max = makeRoom(size);
-      if (state.written + size > max) {
-        reason = 'expanded_limit';
-        break;
-      }
+    if (state.written + size > maxBytes) {
+      reason = 'expanded_limit';
+      break;
     }
     const first = writeText(state, base);
     if (completes) state.out[state.written + size - 1] = first;
@@ -151,122 +130,59 @@ function writeText({ out, written, suffix, prefix, lengths }: State, code: numbe
   return rest;
 }
 
-/** decodeLzw is synchronous, so all calls can share one set of tables. */
-const shared = new State();
-shared.out = new Uint8Array(PIECE_BYTES);
+/** The tables of the last decoder that has finished. Most messages are small, and cost less than new tables. */
+let spareState: State | undefined;
+
+/** A streaming decoder. It needs memory only for its tables and one slice of output. */
+export class LzwDecoder {
+  /** Undefined once the decoder has ended or failed. */
+  #state: State | undefined;
+  #bytesLeft: number;
+  #failure: CodecFailure | undefined;
+
+  /** `maxBytes` limits the total output. */
+  constructor(maxBytes: number) {
+    this.#state = spareState ?? new State();
+    spareState = undefined;
+    this.#state.reset();
+    this.#bytesLeft = maxBytes;
+  }
+
+  /** Whether the end code has been read. */
+  ended(): boolean {
+    return this.#state === undefined && this.#failure === undefined;
+  }
+
+  /** Decodes the next chunk. A failure is permanent. As in Go, data after the end code is ignored. */
+  *push(chunk: Uint8Array, emit: Emit): Work<CodecFailure | undefined> {
+    const state = this.#state;
+    if (state === undefined) return this.#failure;
+    state.taken = 0;
+    while (this.#state !== undefined && state.taken < chunk.length) {
+      const from = state.taken;
+      const reason = decode(state, chunk, this.#bytesLeft);
+      const cost = Math.max(state.written, state.taken - from);
+      this.#bytesLeft -= state.written;
+      if (state.written > 0) emit(state.out.subarray(0, state.written));
+      if (reason !== undefined) this.#failure = failed(reason, state.taken - 1);
+      if (reason !== undefined || state.ended) {
+        this.#state = undefined;
+        spareState = state;
+      }
+      yield cost;
+    }
+    return this.#failure;
+  }
+}
 
 /**
  * Decompresses `bytes` into a new buffer of at most `maxBytes`. Never throws. A missing end code gives `truncated`,
  * like Go's "unexpected EOF".
  */
-export function decodeLzw(bytes: Uint8Array, maxBytes: number): Parsed<Uint8Array> {
-  shared.reset();
-  const kept = shared.out;
-  let limit = Math.min(maxBytes, kept.length);
-  const reason = decode(shared, bytes, limit, (size) => {
-    const needed = shared.written + size;
-    if (needed > maxBytes) return limit;
-    const bigger = new Uint8Array(Math.min(maxBytes, Math.max(needed, shared.out.length * 2)));
-    bigger.set(shared.out.subarray(0, shared.written));
-    shared.out = bigger;
-    limit = bigger.length;
-    return limit;
-  });
-  // Most messages are small, so Node's buffer pool is cheaper than a separate allocation.
-  const pooled = Buffer.allocUnsafe(shared.written);
-  pooled.set(shared.out.subarray(0, shared.written));
-  const value = new Uint8Array(pooled.buffer, pooled.byteOffset, pooled.length);
-  shared.out = kept;
-  if (reason !== undefined) return failed(reason, shared.taken - 1);
-  return shared.ended ? { ok: true, value } : failed('truncated', bytes.length + 1);
-}
-
-/**
- * Creates a streaming decoder that emits at most `maxBytes` in total. It needs memory only for its tables and
- * PIECE_BYTES of output.
- */
-export function createLzwDecoder(maxBytes: number): LzwDecoder {
-  const state = new State();
-  // Most streams hold only a ping or a small push/pull, so the output buffer starts small.
-  state.out = new Uint8Array(FIRST_PIECE_BYTES);
-  let emitted = 0;
-  let reason: CodecReason | undefined;
-  return {
-    push(chunk, emit) {
-      if (state.ended || reason !== undefined) return reason;
-      const flush = () => {
-        if (state.written === 0) return;
-        emitted += state.written;
-        const piece = state.out.subarray(0, state.written);
-        state.written = 0;
-        emit(piece);
-      };
-      const limit = () => Math.min(state.out.length, maxBytes - emitted);
-      reason = decode(state, chunk, limit(), () => {
-        flush();
-        if (state.out.length < PIECE_BYTES) state.out = new Uint8Array(PIECE_BYTES);
-        return limit();
-      });
-      flush();
-      return reason;
-    },
-    ended: () => state.ended,
-  };
-}
-
-/**
- * Compresses `input`. With `clearWhenFull`, the encoder clears a full code table, and the output is identical to Go's.
- * Without it, the encoder keeps using the full table, as some other encoders do.
- */
-export function encodeLzw(input: Uint8Array, clearWhenFull = true): Uint8Array {
-  const out: number[] = [];
-  let bits = 0;
-  let bitCount = 0;
-  let width = 9;
-  let highest = END;
-  let table = new Map<number, number>();
-  const write = (code: number): void => {
-    bits |= code << bitCount;
-    bitCount += width;
-    while (bitCount >= 8) {
-      out.push(bits & 0xff);
-      bits >>>= 8;
-      bitCount -= 8;
-    }
-  };
-  /**
-   * Adds an entry to the code table. Returns false if no entry was added, because the table is full or has just been
-   * cleared.
-   */
-  const advance = (): boolean => {
-    if (highest === TABLE - 1) return false;
-    highest++;
-    if (highest === 1 << width && width < 12) width++;
-    if (highest !== TABLE - 1 || !clearWhenFull) return true;
-    write(CLEAR);
-    width = 9;
-    highest = END;
-    table = new Map();
-    return false;
-  };
-  write(CLEAR);
-  let code = input[0];
-  for (const byte of input.subarray(1)) {
-    const key = ((code ?? 0) << 8) | byte;
-    const known = table.get(key);
-    if (known !== undefined) {
-      code = known;
-      continue;
-    }
-    write(code ?? 0);
-    code = byte;
-    if (advance()) table.set(key, highest);
-  }
-  if (code !== undefined) {
-    write(code);
-    advance();
-  }
-  write(END);
-  if (bitCount > 0) out.push(bits & 0xff);
-  return Uint8Array.from(out);
+export function* decodeLzw(bytes: Uint8Array, maxBytes: number): Work<Parsed<Uint8Array>> {
+  const decoder = new LzwDecoder(maxBytes);
+  const pieces: Uint8Array[] = [];
+  const failure = yield* decoder.push(bytes, (piece) => pieces.push(Buffer.from(piece)));
+  if (failure !== undefined) return failure;
+  return decoder.ended() ? { ok: true, value: yield* join(pieces) } : failed('truncated', bytes.length + 1);
 }

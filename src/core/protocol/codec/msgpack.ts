@@ -356,10 +356,12 @@ function encodeUnsigned(value: number): Uint8Array {
  * Values that are too long for fixraw use raw16 rather than str8 (0xd9). Every memberlist release can read the old
  * msgpack spec, and that spec has no str8.
  */
+export function encodeRawHead(size: number): Uint8Array {
+  if (size < 32) return Uint8Array.of(0xa0 | size);
+  if (size <= 0xffff) return Uint8Array.of(0xda, size >>> 8, size & 0xff);
+  return Uint8Array.of(0xdb, size >>> 24, (size >>> 16) & 0xff, (size >>> 8) & 0xff, size & 0xff);
+}
+
 function encodeRaw(bytes: Uint8Array): Uint8Array {
-  const size = bytes.length;
-  if (size < 32) return Buffer.concat([Uint8Array.of(0xa0 | size), bytes]);
-  if (size <= 0xffff) return Buffer.concat([Uint8Array.of(0xda, size >>> 8, size & 0xff), bytes]);
-  const head = Uint8Array.of(0xdb, size >>> 24, (size >>> 16) & 0xff, (size >>> 8) & 0xff, size & 0xff);
-  return Buffer.concat([head, bytes]);
+  return Buffer.concat([encodeRawHead(bytes.length), bytes]);
 }

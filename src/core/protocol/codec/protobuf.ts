@@ -217,7 +217,12 @@ export type ProtoField = readonly [field: number, value: number | boolean | stri
  * int64, and must be safe integers.
  */
 export function encodeProto(fields: readonly ProtoField[]): Uint8Array {
-  return Buffer.concat(fields.flatMap(([field, value]) => encodeField(field, value)));
+  return Buffer.concat(protoParts(fields));
+}
+
+/** Like encodeProto, but does not copy the values. */
+export function protoParts(fields: readonly ProtoField[]): Uint8Array[] {
+  return fields.flatMap(([field, value]) => encodeField(field, value));
 }
 
 function encodeField(field: number, value: ProtoField[1]): Uint8Array[] {

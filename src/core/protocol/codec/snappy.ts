@@ -7,8 +7,11 @@
  * differ: it accepts truncated copies and output of a different length than declared, and it refuses short literals
  * whose length is in the long form.
  */
+
 import { compress } from 'snappyjs';
-import { failed, type Parsed } from '../reason.ts';
+import { type CodecFailure, failed, type Parsed } from '../reason.ts';
+import { join, piecesOf, SLICE_BYTES, type Work } from '../work.ts';
+import { encodeVarint } from './protobuf.ts';
 
 const TAG = { literal: 0, copy1: 1, copy2: 2 } as const;
 
@@ -19,17 +22,34 @@ const EXPANSION_MAX = 64 / 3;
  * Decompresses a block into a new buffer of at most `maxBytes`. The declared length is checked before anything is
  * allocated. Never throws.
  */
-export function decodeSnappy(block: Uint8Array, maxBytes: number): Parsed<Uint8Array> {
+export function* decodeSnappy(block: Uint8Array, maxBytes: number): Work<Parsed<Uint8Array>> {
   const length = readLength(block);
   if (!length.ok) return length;
   if (length.value.bytes > maxBytes) return failed('expanded_limit', 0);
   // Refuse a declared length that a block of this size cannot expand to. Otherwise a few bytes could make us allocate
   // megabytes, thousands of times per packet.
   if (length.value.bytes > EXPANSION_MAX * block.length) return failed('snappy_corrupt', 0);
+  yield length.value.bytes;
   const out = new Uint8Array(length.value.bytes);
-  let from = length.value.at;
-  let to = 0;
-  while (from < block.length) {
+  const cursor = { from: length.value.at, to: 0 };
+  for (;;) {
+    const failure = decodeSlice(block, out, cursor);
+    if (failure !== undefined) return failure;
+    if (cursor.from === block.length) break;
+    yield SLICE_BYTES;
+  }
+  return cursor.to === out.length ? { ok: true, value: out } : failed('snappy_corrupt', cursor.from);
+}
+
+/** Decodes elements until the block ends or a slice of output is written, and advances `cursor`. */
+function decodeSlice(
+  block: Uint8Array,
+  out: Uint8Array,
+  cursor: Record<'from' | 'to', number>,
+): CodecFailure | undefined {
+  let { from, to } = cursor;
+  const sliceEnd = to + SLICE_BYTES;
+  while (from < block.length && to < sliceEnd) {
     const tag = block[from] as number;
     if ((tag & 3) === TAG.literal) {
       const more = Math.max(0, (tag >> 2) - 59);
@@ -53,7 +73,9 @@ export function decodeSnappy(block: Uint8Array, maxBytes: number): Parsed<Uint8A
     for (const end = to + size; to < end; to++) out[to] = out[to - offset] as number;
     from += 1 + more;
   }
-  return to === out.length ? { ok: true, value: out } : failed('snappy_corrupt', from);
+  cursor.from = from;
+  cursor.to = to;
+  return undefined;
 }
 
 /**
@@ -79,7 +101,15 @@ function readLittle(block: Uint8Array, at: number, size: number): number {
   return value;
 }
 
+/** Snappy compresses fragments of this size independently, so compressing them one by one gives the same bytes. */
+const FRAGMENT_BYTES = 64 * 1024;
+
 /** Compresses `bytes` into a new buffer. */
-export function encodeSnappy(bytes: Uint8Array): Uint8Array {
-  return compress(bytes);
+export function* encodeSnappy(bytes: Uint8Array): Work<Uint8Array> {
+  const parts = [encodeVarint(bytes.length)];
+  for (const fragment of piecesOf(bytes, FRAGMENT_BYTES)) {
+    yield fragment.length;
+    parts.push(compress(fragment).subarray(encodeVarint(fragment.length).length));
+  }
+  return yield* join(parts);
 }

@@ -15,6 +15,7 @@ import {
   type Message,
   type PushPullNode,
 } from '../../../../src/core/protocol/messages.ts';
+import { finish } from '../../../../src/core/protocol/work.ts';
 import { alive, appFrame, dead, frame, ping, row, START_MS } from '../frames.ts';
 import { directoryOf, LISTED_MS, otherPods, podAt, SCOPE } from './pods.ts';
 
@@ -104,11 +105,11 @@ t.test("the app's pings and tables show that it holds another ring's pod", async
   ring.setDeclaredLeft([{ name: 'loki-1', ...peer }]);
   const set = createQuarantine(ring.quarantineRules(START_MS), PODS);
   const passes = (name: string) =>
-    quarantinePacket(encodeMessage(dead(name, 1, name)), set, appFrame()).packet !== undefined;
+    finish(quarantinePacket(encodeMessage(dead(name, 1, name)), set, appFrame())).packet !== undefined;
   t.strictSame([passes('loki-1'), passes('tempo-0')], [false, true], 'the app cannot pass on that a foreigner left');
   const table = (...nodes: PushPullNode[]) => encodePushPull({ join: false, nodes, userState: new Uint8Array(0) });
   const rows = [row('tempo-0', 'left'), row('loki-1', 'left', '10.0.0.3')] as const;
-  t.strictSame(quarantinePushPull(table(...rows), set, appFrame()).message, table(rows[0]), 'nor in its table');
+  t.strictSame(finish(quarantinePushPull(table(...rows), set, appFrame())).message, table(rows[0]), 'nor in its table');
   isQuarantining = false;
   t.equal(ring.isOtherPod({ name: 'loki-1', ...peer }, START_MS), false, 'nobody is stripped at observe');
 });
@@ -163,13 +164,14 @@ t.test('a withheld member is stripped only from the gossip that the app sends', 
   const pods = setUp(podAt('loki-0', [B])).seen({ unfencedApp: [A] });
   const set = createQuarantine(NO_QUARANTINE_RULES, pods);
   const passes = (message: Message, source = appFrame()) =>
-    quarantinePacket(encodeMessage(message), set, source).packet !== undefined;
+    finish(quarantinePacket(encodeMessage(message), set, source)).packet !== undefined;
   t.strictSame([passes(alive('app', A)), passes(alive('01J', C))], [true, false]);
   t.ok(passes(alive('01J', C), frame()), 'a peer may announce it');
   t.ok(passes(dead('01J')));
 
   const table = (...nodes: PushPullNode[]) => encodePushPull({ join: true, nodes, userState: new Uint8Array(0) });
-  const kept = (rows: PushPullNode[], source = appFrame()) => quarantinePushPull(table(...rows), set, source).message;
+  const kept = (rows: PushPullNode[], source = appFrame()) =>
+    finish(quarantinePushPull(table(...rows), set, source)).message;
   const [unknown, app, gone] = [row('01J', 'alive', C), row('app', 'alive', A), row('01K', 'dead', C)];
   const rows = [unknown, app, row('loki-0', 'alive', B), gone];
   t.strictSame(kept(rows), table(app, gone));

@@ -1,4 +1,5 @@
 /** Quarantine on packets: what goes, what stays byte for byte, which layers are made again. */
+
 import fc from 'fast-check';
 import t from 'tap';
 import type { FrameSource } from '../../../../src/core/gossip/gossip.ts';
@@ -22,6 +23,7 @@ import {
   type PushPullNode,
 } from '../../../../src/core/protocol/messages.ts';
 import { addCrc, decodePacket, encodeCompound } from '../../../../src/core/protocol/packet.ts';
+import { finish } from '../../../../src/core/protocol/work.ts';
 import { allocatingAtMost } from '../../../fuzz/checks.ts';
 import { matches } from '../../../matches.ts';
 import { PROPERTY } from '../../../property.ts';
@@ -67,7 +69,7 @@ const PASSED: Message[] = [
   { type: 'err', Error: 'no' },
 ];
 
-const run = (packet: Uint8Array) => quarantinePacket(packet, SET, frame());
+const run = (packet: Uint8Array) => finish(quarantinePacket(packet, SET, frame()));
 const hex = (bytes: Uint8Array | undefined) => (bytes === undefined ? undefined : Buffer.from(bytes).toString('hex'));
 
 t.test('single messages', async (t) => {
@@ -163,9 +165,9 @@ t.test('of any packet, exactly the messages of no bad fate are left, in order', 
 t.test('without broadcasts, only what failure detection needs is left', async (t) => {
   const vital = [ping('a-2', 'a-1'), suspect('a-2'), dead('a-2')].map(encodeMessage);
   const packet = addCrc(encodeCompound([good, ...vital, Uint8Array.of(8, 1, 2)]));
-  const { packet: left, stripped } = quarantinePacket(packet, SET, frame(), 'vital');
+  const { packet: left, stripped } = finish(quarantinePacket(packet, SET, frame(), 'vital'));
   t.strictSame([hex(left), stripped], [hex(addCrc(encodeCompound(vital))), 0]);
-  t.equal(quarantinePacket(good, SET, frame(), 'vital').packet, undefined);
+  t.equal(finish(quarantinePacket(good, SET, frame(), 'vital')).packet, undefined);
 });
 
 t.test('total on garbage', async (t) => {
@@ -186,7 +188,8 @@ const FRIEND = frame({ kind: 'stream', peer: { address: '10.0.0.1', port: 40_000
 const FOREIGNER = frame({ kind: 'stream', peer: { address: '10.1.0.1', port: 40_000 } });
 
 const table = (...nodes: PushPullNode[]) => encodePushPull({ join, nodes, userState });
-const runExchange = (message: Uint8Array, source: FrameSource = FRIEND) => quarantinePushPull(message, SET, source);
+const runExchange = (message: Uint8Array, source: FrameSource = FRIEND) =>
+  finish(quarantinePushPull(message, SET, source));
 
 const ownRow = row('a-1');
 const ownSuspect = row('a-2', 'suspect', '10.0.0.2');
@@ -224,8 +227,8 @@ t.test(
       identity: { cidrs: [], names: [] },
     });
     const answer = (port: number) => appFrame({ kind: 'stream', peer: { address: '10.0.0.1', port }, answer: true });
-    t.equal(quarantinePushPull(table(ownDead), shared, answer(7001)).dropped, 1);
-    t.equal(quarantinePushPull(table(ownDead), shared, answer(7002)).dropped, 0);
+    t.equal(finish(quarantinePushPull(table(ownDead), shared, answer(7001))).dropped, 1);
+    t.equal(finish(quarantinePushPull(table(ownDead), shared, answer(7002))).dropped, 0);
   },
 );
 
@@ -254,7 +257,9 @@ t.test('a foreigner of whom the fence knows nothing is told by its table', async
     ['our app writes', appFrame({ kind: 'stream' }), [foreign], true],
   ];
   for (const [name, source, rows, isHeard] of cases) {
-    const { message = new Uint8Array(0), dropped } = quarantinePushPull(table(ownDead, ...rows), byNames, source);
+    const { message = new Uint8Array(0), dropped } = finish(
+      quarantinePushPull(table(ownDead, ...rows), byNames, source),
+    );
     t.strictSame([Buffer.from(message).includes(ownDead.Name), dropped], [isHeard, isHeard ? 0 : 1], name);
   }
 });
@@ -384,15 +389,15 @@ const pair = (instances: readonly DescInstance[], change: Partial<KvPair> = {}):
   ...{ key: 'collectors/ring', value: ringDesc(instances), codec: RING_CODEC, deleted: false, updateTimeMs: 5 },
   ...change,
 });
-const message = (of: KvPair) => encodeMessage({ type: 'user', data: encodeKvPair(of) });
+const message = (of: KvPair) => encodeMessage({ type: 'user', data: finish(encodeKvPair(of)) });
 const shown = (bytes: Uint8Array) => {
   const read = decodeKvPair(bytes);
-  const ring = read.ok ? decodeRingDesc(read.value.codec, read.value.value) : read;
+  const ring = read.ok ? finish(decodeRingDesc(read.value.codec, read.value.value)) : read;
   return ring.ok && ring.value.map(({ id, address, state, timestamp }) => [id, address, state, timestamp].join(' '));
 };
 /** What goes on of a message with these instances. */
 const passed = (instances: readonly DescInstance[], source: FrameSource) => {
-  const { packet } = quarantinePacket(message(pair(instances)), INSTANCES, source);
+  const { packet } = finish(quarantinePacket(message(pair(instances)), INSTANCES, source));
   return shown(packet?.subarray(1) ?? new Uint8Array(0));
 };
 
@@ -412,7 +417,7 @@ t.test('they go in both directions; our app alone is told that those which it ha
     [`b-1 10.0.0.9:9095 ACTIVE ${NOW_S}`],
     'our own of that name counts',
   );
-  const { packet, ...counts } = quarantinePacket(message(pair([ownInstance, fresh])), INSTANCES, IN);
+  const { packet, ...counts } = finish(quarantinePacket(message(pair([ownInstance, fresh])), INSTANCES, IN));
   t.strictSame(counts, { stripped: 2, dropped: 0 });
   matches(t, decodeKvPair(packet?.subarray(1) ?? new Uint8Array(0)), {
     value: { key: 'collectors/ring', updateTimeMs: 5 },
@@ -425,19 +430,19 @@ t.test('what is no foreign instance, or cannot be read, keeps its memory', async
     pair([ownInstance, instance('a-3', '10.0.0.3'), instance('b-1', '10.0.0.9'), instance('x', '10.1.0.1')]),
     pair(foreign, { codec: 'replicaDesc' }),
     pair(foreign, { value: ringDesc(foreign).subarray(0, -1) }),
-    pair(foreign, { value: encodeSnappy(new Uint8Array(11 * 1024 * 1024)) }),
+    pair(foreign, { value: finish(encodeSnappy(new Uint8Array(11 * 1024 * 1024))) }),
   ].map(message);
   for (const packet of [...same, Uint8Array.of(8), Uint8Array.of(8, 0xff)]) {
-    t.strictSame(quarantinePacket(packet, INSTANCES, OUT), { packet, stripped: 0, dropped: 0 });
+    t.strictSame(finish(quarantinePacket(packet, INSTANCES, OUT)), { packet, stripped: 0, dropped: 0 });
   }
   const native = message(pair(foreign));
   t.equal(
-    quarantinePacket(native, INSTANCES, frame({ atMs: dskit.atMs })).packet,
+    finish(quarantinePacket(native, INSTANCES, frame({ atMs: dskit.atMs }))).packet,
     native,
     "another application's message",
   );
   const nobody = createQuarantine(NO_QUARANTINE_RULES);
-  t.equal(quarantinePacket(native, nobody, IN).packet, native);
+  t.equal(finish(quarantinePacket(native, nobody, IN)).packet, native);
 });
 
 t.test('the user state of a push/pull', async (t) => {
@@ -445,20 +450,20 @@ t.test('the user state of a push/pull', async (t) => {
   const run = (pairs: readonly KvPair[], rest: readonly number[] = []) =>
     encodePushPull({ join: false, nodes: [row('a-1')], userState: Buffer.from([...encodeKvRun(pairs), ...rest]) });
   const table = run([clean, pair([ownInstance, fresh]), clean], [0, 0, 0, 9, 1]);
-  const { message: kept, ...counts } = quarantinePushPull(table, INSTANCES, { ...IN, kind: 'stream' });
+  const { message: kept, ...counts } = finish(quarantinePushPull(table, INSTANCES, { ...IN, kind: 'stream' }));
   t.strictSame(counts, { stripped: 2, dropped: 0 });
   const read = decodePushPull(kept ?? new Uint8Array(0));
   matches(t, read, { ok: true, value: { nodes: [{ Name: 'a-1' }] } });
   const bones = pair([{ ...fresh, state: 4, timestamp: NOW_S - 9 }, ownInstance]);
   const state = Buffer.from(read.ok ? read.value.userState : []);
-  t.ok(state.subarray(0, -5).indexOf(encodeKvPair(clean)) === 4, 'other pairs keep their bytes');
+  t.ok(state.subarray(0, -5).indexOf(finish(encodeKvPair(clean))) === 4, 'other pairs keep their bytes');
   t.strictSame([...state.subarray(-5)], [0, 0, 0, 9, 1], 'and so does what is not whole');
-  const second = state.subarray(4 + encodeKvPair(clean).length);
-  t.strictSame(shown(second.subarray(4, 4 + second.readUInt32BE())), shown(encodeKvPair(bones)));
+  const second = state.subarray(4 + finish(encodeKvPair(clean)).length);
+  t.strictSame(shown(second.subarray(4, 4 + second.readUInt32BE())), shown(finish(encodeKvPair(bones))));
   const untouched = run([clean, clean]);
-  t.equal(quarantinePushPull(untouched, INSTANCES, { ...IN, kind: 'stream' }).message, untouched);
+  t.equal(finish(quarantinePushPull(untouched, INSTANCES, { ...IN, kind: 'stream' })).message, untouched);
   t.equal(
-    quarantinePushPull(table, INSTANCES, frame({ atMs: dskit.atMs })).message,
+    finish(quarantinePushPull(table, INSTANCES, frame({ atMs: dskit.atMs }))).message,
     table,
     "another application's state",
   );
@@ -467,6 +472,6 @@ t.test('the user state of a push/pull', async (t) => {
 t.test('compress layers that fail use up the bound on decompression too', async (t) => {
   const bomb = compressMessage(new Uint8Array(PACKET_EXPANDED_MAX_BYTES + 1), 0);
   const packet = encodeCompound(Array<Uint8Array>(20).fill(bomb));
-  const quarantine = () => quarantinePacket(packet, createQuarantine(NO_QUARANTINE_RULES), frame());
+  const quarantine = () => finish(quarantinePacket(packet, createQuarantine(NO_QUARANTINE_RULES), frame()));
   t.equal(allocatingAtMost(8 * PACKET_EXPANDED_MAX_BYTES, quarantine).packet, packet);
 });

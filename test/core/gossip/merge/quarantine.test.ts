@@ -9,7 +9,7 @@ import { parseCidr } from '../../../../src/core/policy/admission.ts';
 import { RING_CODEC } from '../../../../src/core/protocol/dskit-ring.ts';
 import { matches } from '../../../matches.ts';
 import { seedsFor } from '../../../property.ts';
-import { addressBytes, alive, appFrame, dead, foreignFrame, frame, ping, START_MS } from '../frames.ts';
+import { addressBytes, alive, appFrame, dead, foreignFrame, frame, ping, recordPair, START_MS } from '../frames.ts';
 import { type ModelMember, World } from '../gossip-model.ts';
 import { ringDesc } from '../ring-desc-fixture.ts';
 
@@ -178,14 +178,14 @@ t.test('what of foreigners our app has in the rings, as it says itself', async (
   const own = instance('a-1', '10.0.0.1:9095', 5);
   const held = (nowMs: number) => ring.quarantineRules(nowMs).instances;
   ring.message(frame(), alive('b-1', '192.0.2.1'));
-  ring.kv(frame(), pair(own, instance('b-1', '192.0.2.1:9095', 7)));
+  recordPair(ring, frame(), pair(own, instance('b-1', '192.0.2.1:9095', 7)));
   t.strictSame(held(START_MS), [{ key: 'ring', id: 'b-1', address: '192.0.2.1:9095', timestamp: 7 }]);
   on = true;
-  ring.kv(frame({ atMs: START_MS + 2_000 }), pair(instance('b-1', '192.0.2.1:9095', 9)));
+  recordPair(ring, frame({ atMs: START_MS + 2_000 }), pair(instance('b-1', '192.0.2.1:9095', 9)));
   matches(t, held(START_MS + 3_000), [{ timestamp: 7 }], 'what is stripped never reached it');
-  ring.kv(appFrame({ atMs: START_MS + 4_000 }), pair(instance('b-1', '192.0.2.1:9095', 8)));
+  recordPair(ring, appFrame({ atMs: START_MS + 4_000 }), pair(instance('b-1', '192.0.2.1:9095', 8)));
   matches(t, held(START_MS + 6_000), [{ timestamp: 8 }]);
-  ring.kv(appFrame({ atMs: START_MS + 20_000, kind: 'stream' }), pair(own));
+  recordPair(ring, appFrame({ atMs: START_MS + 20_000, kind: 'stream' }), pair(own));
   t.strictSame(held(START_MS + 22_000), undefined, 'its whole state lacks it');
 });
 

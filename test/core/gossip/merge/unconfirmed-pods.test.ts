@@ -5,7 +5,8 @@ import { CONFIRM_WITHIN_MS, FORGET_AFTER_MS } from '../../../../src/core/gossip/
 import { createGossipView } from '../../../../src/core/gossip/view.ts';
 import { NO_IDENTITY_RULES } from '../../../../src/core/policy/admission.ts';
 import { RING_CODEC } from '../../../../src/core/protocol/dskit-ring.ts';
-import { addressBytes, alive, appFrame, frame, row, START_MS } from '../frames.ts';
+import { finish } from '../../../../src/core/protocol/work.ts';
+import { addressBytes, alive, appFrame, frame, recordPair, row, START_MS } from '../frames.ts';
 import { ringDesc } from '../ring-desc-fixture.ts';
 import { directoryOf, LISTED_MS, otherPods, podAt, SCOPE } from './pods.ts';
 
@@ -67,7 +68,7 @@ t.test('a member of that name passes if the API server does not confirm its addr
 
 t.test('so does an instance', async (t) => {
   const { view, strips } = setUp();
-  view.kv(frame(), instanceAt(NEW));
+  recordPair(view, frame(), instanceAt(NEW));
   t.strictSame([strips(LATE_MS - 1), strips(LATE_MS)], [STRIPPED, PASSES]);
 });
 
@@ -87,7 +88,7 @@ t.test('a pod passes at an address that admission rules name or that shows our l
 t.test('what the app has already is never stripped by its name', async (t) => {
   const earlier = [setUp({ pods: NO_OTHER_PODS }), setUp({ pods: NO_OTHER_PODS })] as const;
   earlier[0].view.message(frame(), alive('loki-0-a03d5676', NEW));
-  earlier[1].view.kv(frame(), instanceAt(NEW));
+  finish(earlier[1].view.kv(frame(), instanceAt(NEW)));
   for (const { scope, strips } of earlier) {
     scope.pods = LOKI;
     t.strictSame(strips(START_MS), PASSES, "when the other ring's pod appears");

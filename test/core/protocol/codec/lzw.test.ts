@@ -1,7 +1,9 @@
 import { createHash } from 'node:crypto';
 import fc from 'fast-check';
 import t from 'tap';
-import { createLzwDecoder, decodeLzw, encodeLzw } from '../../../../src/core/protocol/codec/lzw.ts';
+import { decodeLzw, LzwDecoder } from '../../../../src/core/protocol/codec/lzw.ts';
+import { encodeLzw } from '../../../../src/core/protocol/codec/lzw-encoder.ts';
+import { finish } from '../../../../src/core/protocol/work.ts';
 import { matches } from '../../../matches.ts';
 import { PROPERTY } from '../../../property.ts';
 
@@ -22,43 +24,43 @@ function sample(): Uint8Array {
 t.test('200 kB as Go compress/lzw writes them', async (t) => {
   const input = sample();
   t.equal(sha256(input), 'bfbda81a535011d33f18f5880dbc40bc253eb5d81f476658b71f0f543c0f8370', 'input as in Go');
-  const packed = encodeLzw(input);
+  const packed = finish(encodeLzw(input));
   t.equal(packed.length, 66_776);
   t.equal(sha256(packed), 'c59407050b5aff71428efff9681fedb50dd2ad741a5c0ce63c5e4627ef181e40', 'packed as by Go');
-  const unpacked = decodeLzw(packed, input.length);
+  const unpacked = finish(decodeLzw(packed, input.length));
   t.ok(unpacked.ok && same(unpacked.value, input));
 });
 
 t.test('a table that stays full, which Go reads too', async (t) => {
   const input = sample();
-  const unpacked = decodeLzw(encodeLzw(input, false), input.length);
+  const unpacked = finish(decodeLzw(finish(encodeLzw(input, false)), input.length));
   t.ok(unpacked.ok && same(unpacked.value, input));
 });
 
 t.test('refuses what Go refuses', async (t) => {
-  const packed = encodeLzw(Buffer.from('abcabcabcabc'));
+  const packed = finish(encodeLzw(Buffer.from('abcabcabcabc')));
   matches(
     t,
-    decodeLzw(packed.subarray(0, packed.length - 2), 100),
+    finish(decodeLzw(packed.subarray(0, packed.length - 2), 100)),
     { ok: false, reason: 'truncated' },
     'cut before its end',
   );
-  matches(t, decodeLzw(new Uint8Array(0), 100), { ok: false, reason: 'truncated' }, 'nothing');
+  matches(t, finish(decodeLzw(new Uint8Array(0), 100)), { ok: false, reason: 'truncated' }, 'nothing');
   // Nine bits each: clear (256), then 300, which no entry has yet.
   matches(
     t,
-    decodeLzw(Uint8Array.of(0x00, 0x59, 0x02, 0x00), 100),
+    finish(decodeLzw(Uint8Array.of(0x00, 0x59, 0x02, 0x00), 100)),
     { ok: false, reason: 'lzw_code' },
     'a code of the future',
   );
 });
 
 t.test('stops at its cap', async (t) => {
-  const bomb = encodeLzw(new Uint8Array(1_000_000));
+  const bomb = finish(encodeLzw(new Uint8Array(1_000_000)));
   t.ok(bomb.length < 5_000, 'the bomb is small');
-  matches(t, decodeLzw(bomb, 999_999), { ok: false, reason: 'expanded_limit' });
-  t.equal(decodeLzw(bomb, 1_000_000).ok, true);
-  matches(t, decodeLzw(encodeLzw(Uint8Array.of(1)), 0), { ok: false, reason: 'expanded_limit' });
+  matches(t, finish(decodeLzw(bomb, 999_999)), { ok: false, reason: 'expanded_limit' });
+  t.equal(finish(decodeLzw(bomb, 1_000_000)).ok, true);
+  matches(t, finish(decodeLzw(finish(encodeLzw(Uint8Array.of(1))), 0)), { ok: false, reason: 'expanded_limit' });
 });
 
 t.test('what is written comes back, and garbage stays within the limit', async (t) => {
@@ -66,7 +68,7 @@ t.test('what is written comes back, and garbage stays within the limit', async (
     fc.assert(
       fc.property(fc.array(fc.integer({ min: 0, max: 3 }), { maxLength: 20_000 }), fc.boolean(), (values, clears) => {
         const input = Uint8Array.from(values);
-        const unpacked = decodeLzw(encodeLzw(input, clears), input.length);
+        const unpacked = finish(decodeLzw(finish(encodeLzw(input, clears)), input.length));
         return unpacked.ok && same(unpacked.value, input);
       }),
       PROPERTY,
@@ -75,7 +77,7 @@ t.test('what is written comes back, and garbage stays within the limit', async (
   t.doesNotThrow(() =>
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 3_000 }), fc.nat(10_000), (bytes, max) => {
-        const unpacked = decodeLzw(bytes, max);
+        const unpacked = finish(decodeLzw(bytes, max));
         return unpacked.ok ? unpacked.value.length <= max : unpacked.reason.length > 0;
       }),
       PROPERTY,
@@ -85,33 +87,33 @@ t.test('what is written comes back, and garbage stays within the limit', async (
 
 t.test('in pieces: the same as at once, in any chunking', async (t) => {
   const inPieces = (packed: Uint8Array, cuts: readonly number[], maxBytes: number) => {
-    const decoder = createLzwDecoder(maxBytes);
+    const decoder = new LzwDecoder(maxBytes);
     const out: Uint8Array[] = [];
     let reason: string | undefined;
     let at = 0;
     for (const cut of [...cuts, packed.length]) {
       const chunk = packed.subarray(at, Math.max(at, cut));
       at = Math.max(at, cut);
-      reason = decoder.push(chunk, (piece) => out.push(Uint8Array.from(piece)));
+      reason = finish(decoder.push(chunk, (piece) => out.push(Uint8Array.from(piece))))?.reason;
     }
     return { value: Buffer.concat(out), reason, ended: decoder.ended() };
   };
   const input = sample();
-  const whole = inPieces(encodeLzw(input), [1, 2, 3, 50_000], input.length);
+  const whole = inPieces(finish(encodeLzw(input)), [1, 2, 3, 50_000], input.length);
   t.ok(whole.ended && same(whole.value, input));
-  const bomb = encodeLzw(new Uint8Array(1_000_000));
+  const bomb = finish(encodeLzw(new Uint8Array(1_000_000)));
   t.equal(inPieces(bomb, [100], 999_999).reason, 'expanded_limit');
-  t.equal(inPieces(encodeLzw(Uint8Array.of(1, 2, 3)), [1], 2).reason, 'expanded_limit', 'within one piece too');
+  t.equal(inPieces(finish(encodeLzw(Uint8Array.of(1, 2, 3))), [1], 2).reason, 'expanded_limit', 'within one piece too');
   t.doesNotThrow(() =>
     fc.assert(
       fc.property(
         fc.oneof(
           fc.uint8Array({ maxLength: 400 }),
-          fc.uint8Array({ maxLength: 400 }).map((bytes) => encodeLzw(bytes)),
+          fc.uint8Array({ maxLength: 400 }).map((bytes) => finish(encodeLzw(bytes))),
         ),
         fc.array(fc.nat(400), { maxLength: 6 }),
         (packed, cuts) => {
-          const once = decodeLzw(packed, 10_000);
+          const once = finish(decodeLzw(packed, 10_000));
           const sorted = cuts.filter((cut) => cut <= packed.length).sort((a, b) => a - b);
           const { value, reason, ended } = inPieces(packed, sorted, 10_000);
           if (once.ok) return ended && reason === undefined && same(value, once.value);

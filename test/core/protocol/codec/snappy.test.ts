@@ -7,6 +7,7 @@ import {
   decompressMessage,
 } from '../../../../src/core/protocol/codec/compression.ts';
 import { decodeSnappy, encodeSnappy } from '../../../../src/core/protocol/codec/snappy.ts';
+import { finish } from '../../../../src/core/protocol/work.ts';
 import { allocatingAtMost } from '../../../fuzz/checks.ts';
 import { matches } from '../../../matches.ts';
 import { PROPERTY } from '../../../property.ts';
@@ -39,7 +40,7 @@ const BLOCKS: readonly [string, string, string | undefined][] = [
 
 t.test('reads what Go reads, and refuses what Go refuses', async (t) => {
   for (const [name, block, expected] of BLOCKS) {
-    const decoded = decodeSnappy(bytes(block), MAX);
+    const decoded = finish(decodeSnappy(bytes(block), MAX));
     if (expected === undefined) matches(t, decoded, { ok: false, reason: 'snappy_corrupt' }, name);
     else t.equal(decoded.ok && Buffer.from(decoded.value).toString('hex'), expected, name);
   }
@@ -47,14 +48,14 @@ t.test('reads what Go reads, and refuses what Go refuses', async (t) => {
 
 t.test('a claim is checked before it is believed', async (t) => {
   const before = process.memoryUsage().arrayBuffers;
-  matches(t, decodeSnappy(bytes('ffffffff0f 00 61'), MAX), { ok: false, reason: 'expanded_limit' });
+  matches(t, finish(decodeSnappy(bytes('ffffffff0f 00 61'), MAX)), { ok: false, reason: 'expanded_limit' });
   t.ok(process.memoryUsage().arrayBuffers - before < MAX, 'nothing of it was allocated');
 });
 
 t.test('a claim that the block is too short for allocates nothing', async (t) => {
-  const claim = allocatingAtMost(0, () => decodeSnappy(bytes('c0843d 00 61'), MAX));
+  const claim = allocatingAtMost(0, () => finish(decodeSnappy(bytes('c0843d 00 61'), MAX)));
   matches(t, claim, { ok: false, reason: 'snappy_corrupt' });
-  const densest = decodeSnappy(bytes(`81f403 00 61 ${'fe0100'.repeat(1_000)}`), MAX);
+  const densest = finish(decodeSnappy(bytes(`81f403 00 61 ${'fe0100'.repeat(1_000)}`), MAX));
   t.equal(densest.ok && densest.value.length, 64_001, 'a block of nothing but the longest copies is read');
 });
 
@@ -63,7 +64,7 @@ t.test('what is written comes back, and garbage is refused within the limit', as
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 3_000 }), fc.integer({ min: 1, max: 9 }), (part, times) => {
         const input = Buffer.concat(new Array<Uint8Array>(times).fill(part));
-        const out = decodeSnappy(encodeSnappy(input), input.length);
+        const out = finish(decodeSnappy(finish(encodeSnappy(input)), input.length));
         return out.ok && input.equals(out.value);
       }),
     ),
@@ -71,7 +72,7 @@ t.test('what is written comes back, and garbage is refused within the limit', as
   t.doesNotThrow(() =>
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 200 }), (block) => {
-        const out = decodeSnappy(block, 4_096);
+        const out = finish(decodeSnappy(block, 4_096));
         return out.ok ? out.value.length <= 4_096 : ['snappy_corrupt', 'expanded_limit'].includes(out.reason);
       }),
       PROPERTY,
@@ -82,11 +83,17 @@ t.test('what is written comes back, and garbage is refused within the limit', as
 t.test('a compress message opens with either algorithm, within its limit, and names it', async (t) => {
   const message = Buffer.from('\x08hello hello hello hello');
   for (const algorithm of [COMPRESS_ALGORITHM.lzw, COMPRESS_ALGORITHM.snappy]) {
-    const opened = decompressMessage(compressMessage(message, algorithm), 100);
+    const opened = finish(decompressMessage(compressMessage(message, algorithm), 100));
     t.ok(opened.ok && message.equals(opened.value), `algorithm ${algorithm}`);
     t.equal(compressAlgorithm(compressMessage(message, algorithm)), algorithm);
-    matches(t, decompressMessage(compressMessage(message, algorithm), 10), { ok: false, reason: 'expanded_limit' });
-    matches(t, decompressMessage(compressMessage(new Uint8Array(0), algorithm), 10), { ok: false, reason: 'empty' });
+    matches(t, finish(decompressMessage(compressMessage(message, algorithm), 10)), {
+      ok: false,
+      reason: 'expanded_limit',
+    });
+    matches(t, finish(decompressMessage(compressMessage(new Uint8Array(0), algorithm), 10)), {
+      ok: false,
+      reason: 'empty',
+    });
   }
   t.equal(compressAlgorithm(bytes('09 81 a4 416c676f 02')), undefined, 'an algorithm that no member knows');
   t.equal(compressAlgorithm(bytes('09')), undefined, 'no body');

@@ -11,7 +11,7 @@ import type { RingOverview } from '../../../../src/report/admin/overview/model.t
 import { overviewOf, ROWS_MAX } from '../../../../src/report/admin/overview/overview.ts';
 import { changed } from '../../../control/fence/state-kit.ts';
 import { ringsOf } from '../../../control/ring/rings-kit.ts';
-import { alive, dead, row, START_MS } from '../../../core/gossip/frames.ts';
+import { alive, dead, recordPair, row, START_MS } from '../../../core/gossip/frames.ts';
 import { listPod } from '../../../core/gossip/merge/list-pod.ts';
 import { BASE, mergedRing, ringPair } from '../../../core/gossip/merged-ring.ts';
 import { containing, lacks, matches, startingWith } from '../../../matches.ts';
@@ -300,7 +300,7 @@ t.test('a ring that lacks listed members is not isolated, and is split if they r
 
 t.test("dskit's instances count for the verdict at once", async (t) => {
   const verdictWith = (fence: FenceState, id: string, address: string) => {
-    fence.inspection.gossip?.kv({ ...BASE, atMs: fence.context.now() }, ringPair(id, address));
+    recordPair(fence.inspection.gossip, { ...BASE, atMs: fence.context.now() }, ringPair(id, address));
     return verdictOf(fence);
   };
   matches(t, await verdictWith(fedFence(), 'ingester-1', '10.0.0.1'), /^own/, "at a member's address");
