@@ -59,8 +59,30 @@ async function measureRates(lab: Lab, addRow: AddRow, { rounds }: Pace): Promise
   }
 }
 
-/** What udp-rtt reports of each proxy, in µs. */
-type Trips = Readonly<Record<string, Record<'n' | 'lost' | 'p50' | 'p99', number>>>;
+/** What udp-rtt reports of one proxy, in µs. */
+export type Trips = Readonly<Record<'n' | 'lost' | 'p50' | 'p99' | 'max', number>>;
+type TripsByProxy = Readonly<Record<string, Trips>>;
+
+interface TripPlan {
+  readonly stay: number;
+  readonly turns: number;
+  /** Whether the pings that a slow one has kept from being sent count too. */
+  readonly isContinuous?: boolean;
+}
+
+export async function makeTrips(
+  sender: Host,
+  packet: Packet,
+  targets: readonly string[],
+  plan: TripPlan,
+): Promise<TripsByProxy> {
+  const program = start(sender, CORES.load, native('udp-rtt'), [
+    ...['--source', SENDER, '--rate', `${TRIPS.rate}`, '--turns', `${plan.turns}`, '--stay', `${plan.stay}`],
+    ...['--packet', packet.labelled.toString('hex'), '--body', packet.body.toString('hex')],
+    ...['--continuous', plan.isContinuous ? '1' : '0', '--seq-at', `${packet.numberAt}`, '--targets', ...targets],
+  ]);
+  return JSON.parse(await program.line()) as TripsByProxy;
+}
 
 async function measureTrips(lab: Lab, addRow: AddRow, pace: Pace): Promise<void> {
   const [sender, packet] = [addSender(lab), gossipPacket({ broadcasts: false })];
@@ -69,18 +91,10 @@ async function measureTrips(lab: Lab, addRow: AddRow, pace: Pace): Promise<void>
     const { listen, strips } = await openUdpArm(lab, proxy, packet, ['--echo', 'yes']);
     targets.push(`${proxy}=${listen}${strips ? '' : '/bare'}`);
   }
-  const makeTrips = async (turns: number): Promise<Trips> => {
-    const program = start(sender, CORES.load, native('udp-rtt'), [
-      ...['--source', SENDER, '--rate', `${TRIPS.rate}`, '--turns', `${turns}`, '--stay', `${TRIPS.stay}`],
-      ...['--packet', packet.labelled.toString('hex'), '--body', packet.body.toString('hex')],
-      ...['--seq-at', `${packet.numberAt}`, '--targets', ...targets],
-    ]);
-    return JSON.parse(await program.line()) as Trips;
-  };
-  await makeTrips(WARM_TURNS);
-  const rounds: Trips[] = [];
-  for (let i = 0; i < pace.rounds; i++) rounds.push(await makeTrips(TRIPS.turns));
-  const roundOf = (trips: Trips, percentile: 'p50' | 'p99'): Round =>
+  await makeTrips(sender, packet, targets, { ...TRIPS, turns: WARM_TURNS });
+  const rounds: TripsByProxy[] = [];
+  for (let i = 0; i < pace.rounds; i++) rounds.push(await makeTrips(sender, packet, targets, TRIPS));
+  const roundOf = (trips: TripsByProxy, percentile: 'p50' | 'p99'): Round =>
     Object.fromEntries(
       Object.entries(trips).map(([proxy, { n, lost, [percentile]: us }]) => {
         if (lost > n / 100) throw new Error(`${proxy}: ${lost} of ${n + lost} round trips were lost`);

@@ -8,9 +8,19 @@ import type { LabPod } from '../test/lab/gateway.ts';
 import { fetchIn } from '../test/lab/http.ts';
 import type { Host, Lab } from '../test/lab/lab.ts';
 import { parseMetrics, sumMetric } from '../test/lab/metrics.ts';
-import { sleep, type Usage, usageOver } from './processes.ts';
+import { CORES, pin, sleep, type Usage, usageOver } from './processes.ts';
 import { megabytes, type Pace, percent, ratio, type Section, withSpread } from './section.ts';
-import { fenceConfig, guard, IMAGE_ENV, inLab, openDns, openGateway } from './stand.ts';
+import {
+  fenceConfig,
+  GOSSIP_PORT,
+  guard,
+  IMAGE_ENV,
+  inLab,
+  OTHER_PORT,
+  openDns,
+  openGateway,
+  startOtherProxy,
+} from './stand.ts';
 
 const MEMBERS = 20;
 /** The pods of the smaller gateway. The larger one has the rest of the ring. */
@@ -29,20 +39,30 @@ export const DSKIT_SIDECARS: Section = {
   title: 'Sidecars in a dskit ring',
   method: ({ settleMs, windowMs }) =>
     `${MEMBERS} real members with dskit's default intervals and a heartbeat every 5 s, each behind a fence with \`admit.dns\`. A member does nothing but gossip.
+In the last row, transparent nginx takes the fence's place. It gets only the connections that reach its member, which are half of those that a fence gets.
 The figures are means of all fences and of all members over the same ${windowMs / 1_000} s, after ${settleMs / 1_000} s in which the ring settles.`,
   columns: ['a fence', 'its member', 'fence ÷ member', "a fence's memory", "its member's memory"],
   async measure(addRow, pace) {
     for (const { name, transparent } of VARIANTS) {
       await addRow(`a dskit ring of ${MEMBERS}, ${name}`, async () => {
-        const { fence, member } = await inLab((lab) => measureSidecars(lab, transparent, pace));
-        return [
-          ...[percent(fence.cpu), percent(member.cpu), ratio(fence.cpu / member.cpu)],
-          ...[megabytes(fence.mb), megabytes(member.mb)],
-        ];
+        return sidecarCells(await inLab((lab) => measureSidecars(lab, transparent, pace)));
       });
     }
+    await addRow(`a dskit ring of ${MEMBERS}, behind nginx`, async () =>
+      sidecarCells(await inLab((lab) => measureNginx(lab, pace))),
+    );
   },
 };
+
+function sidecarCells({ fence, member }: Record<'fence' | 'member', Usage>): readonly string[] {
+  return [
+    percent(fence.cpu),
+    percent(member.cpu),
+    ratio(fence.cpu / member.cpu),
+    megabytes(fence.mb),
+    megabytes(member.mb),
+  ];
+}
 
 const COMPARED_WINDOWS = 3;
 
@@ -113,6 +133,28 @@ async function measureSidecars(
     { fence, member },
     pace,
   );
+}
+
+/** The members keep their settings, so a rule redirects their peers' connections to nginx. */
+async function measureNginx(lab: Lab, pace: Pace): Promise<Record<'fence' | 'member', Usage>> {
+  const hosts = addHosts(lab);
+  const redirect = `table ip redirect_gossip {
+    chain in { type nat hook prerouting priority dstnat; iif eth0 tcp dport ${GOSSIP_PORT} redirect to :${OTHER_PORT}; }
+  }`;
+  const fence: number[] = [];
+  for (const host of hosts) {
+    host.exec('nft', [redirect]);
+    const route = {
+      protocol: 'tcp',
+      listen: `${host.ipv4}:${OTHER_PORT}`,
+      app: `${host.ipv4}:${GOSSIP_PORT}`,
+    } as const;
+    const pid = await startOtherProxy(lab, host, 'nginx', route);
+    // The fences of this ring may use both cores too.
+    pin(pid, `${CORES.load},${CORES.proxy}`);
+    fence.push(pid);
+  }
+  return measureRing(hosts, [], { fence, member: await startMembers(hosts) }, pace);
 }
 
 /** Returns `fence ÷ member` of both builds, for each window. */

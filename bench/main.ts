@@ -15,6 +15,7 @@ import { DSKIT_GATEWAYS, DSKIT_RELEASES, DSKIT_SIDECARS } from './dskit-rings.ts
 import { FLOOD_AND_START } from './flood-and-start.ts';
 import { KERNEL_PATH } from './kernel-path.ts';
 import { LARGE_CLUSTER } from './large-cluster.ts';
+import { LARGE_STATES } from './large-states.ts';
 import { PLAYED_RINGS } from './played-rings.ts';
 import { QUIET_GATEWAY } from './quiet-rings.ts';
 import type { Pace, Section } from './section.ts';
@@ -30,6 +31,7 @@ const SECTIONS: readonly Section[] = [
   SECCOMP_FILTER,
   KERNEL_PATH,
   DATAGRAMS,
+  LARGE_STATES,
   FLOOD_AND_START,
 ];
 

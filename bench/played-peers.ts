@@ -2,6 +2,7 @@
  * `played-peers.ts RING`: plays the other members of a real member's ring, because hundreds of real ones would overload a small machine. RING is a
  * PlayedRing in JSON. The members answer like members behind fences at `accept`, and one after the other pings the real member. Prints "up" once it listens.
  */
+
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import { createServer as createHttpServer } from 'node:http';
@@ -10,6 +11,7 @@ import { addressBytes } from '../src/commands/demo/settings.ts';
 import { encodeKvPair, type KvPair } from '../src/core/protocol/dskit-ring.ts';
 import { encodeMessage, encodePushPull, type Message, NODE_STATE } from '../src/core/protocol/messages.ts';
 import { decodePacket } from '../src/core/protocol/packet.ts';
+import { finish } from '../src/core/protocol/work.ts';
 import { ringDesc } from '../test/core/gossip/ring-desc-fixture.ts';
 import { encodeKvRun } from '../test/core/protocol/wire-kit.ts';
 import { DIGEST_BYTES, dskitFraming, LABEL, LABEL_HEADER } from './payloads.ts';
@@ -90,7 +92,8 @@ inTurn(pingMs, (address, SeqNo) => ({
   ...{ type: 'ping', SeqNo, Node: nameAt(appAddress) },
   ...{ SourceAddr: addressBytes(address), SourcePort: PORT, SourceNode: nameAt(address) },
 }));
-if (app === 'dskit') inTurn(HEARTBEAT_MS, (address) => ({ type: 'user', data: encodeKvPair(hashRingOf([address])) }));
+if (app === 'dskit')
+  inTurn(HEARTBEAT_MS, (address) => ({ type: 'user', data: finish(encodeKvPair(hashRingOf([address]))) }));
 
 function serve(socket: Socket): void {
   const { localAddress = '' } = socket;

@@ -82,8 +82,8 @@ export function start(host: Host, core: number, command: string, args: readonly 
   };
 }
 
-/** Moves a process with its threads and children to one core; threads that it starts later follow. */
-export function pin(pid: number, core: number): void {
+/** Moves a process with its threads and children to one core, or a list of them; threads that it starts later follow. */
+export function pin(pid: number, core: number | string): void {
   for (const one of withChildren(pid)) {
     execFileSync('taskset', ['-a', '-c', '-p', String(core), String(one)], { stdio: 'ignore' });
   }
@@ -160,7 +160,7 @@ export function memoryMb(pid: number, kind: 'VmHWM' | 'VmRSS' | 'RssAnon'): numb
 export interface Usage {
   /** The share of a core. */
   readonly cpu: number;
-  /** The process's own memory (RssAnon) at the end. */
+  /** The own memory (RssAnon) of the process and its children, at the end. */
   readonly mb: number;
 }
 
@@ -174,7 +174,10 @@ export async function usageOver<Name extends string>(
     const [fromMs, atMs] = [mean(ownCpuMs), performance.now()];
     await sleep(ms);
     const cpu = (mean(ownCpuMs) - fromMs) / (performance.now() - atMs);
-    return [name, { cpu, mb: mean((pid) => memoryMb(pid, 'RssAnon')) }];
+    return [
+      name,
+      { cpu, mb: mean((pid) => withChildren(pid).reduce((sum, one) => sum + memoryMb(one, 'RssAnon'), 0)) },
+    ];
   });
   return Object.fromEntries(await Promise.all(usages)) as Record<Name, Usage>;
 }

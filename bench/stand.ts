@@ -206,7 +206,7 @@ function commandOf(
     const label = ['--label', LABEL_HEADER.toString('hex'), '--offset', String(labelAt)];
     return [native('tcp-forward'), '--at', listen, '--app', app, ...label];
   }
-  const dir = lab.directory(`${proxy}-${protocol}`);
+  const dir = lab.directory(`${proxy}-${protocol}-${listen}`.replace(':', '-'));
   mkdirSync(dir, { recursive: true });
   const file = join(dir, 'config');
   writeFileSync(file, proxy === 'nginx' ? nginxConfig(protocol, listen, app) : haproxyConfig(listen, app));

@@ -156,6 +156,8 @@ const OWN_PROCESS = [
   'test/core/protocol/codec/snappy.',
   'test/core/protocol/dskit-ring.',
   'test/proxy/tls/alertmanager.',
+  // This counts the code that its process runs.
+  'test/proxy/yielding.',
   // These exit early on a machine that cannot run them.
   'test/proxy/transparent/syscalls.',
   'test/proxy/transparent/tcp/',

@@ -3,7 +3,9 @@
  * another's, in cycles, so that all meet the same moments of the machine.
  *   udp-rtt --source A --rate N --turns N --stay N --packet HEX --body HEX --seq-at N NAME=A:P NAME=A:P … (after --targets)
  * The packet is what goes out, the body what comes back; a target with "/bare" behind it gets the body (it strips nothing). --seq-at is the
- * place of the number in the body. Last line: {"NAME":{"n":…,"lost":…,"p50":…,"p90":…,"p99":…,"max":…},…} in microseconds.
+ * place of the number in the body. With --continuous 1, the trips that were due during a slow one count with the time that they would
+ * have waited, and an answer may take seconds.
+ * Last line: {"NAME":{"n":…,"lost":…,"p50":…,"p90":…,"p99":…,"max":…},…} in microseconds.
  */
 #include "udp-common.h"
 #include <signal.h>
@@ -12,6 +14,7 @@
 #define TARGETS_MAX 16
 #define TRIPS_MAX 1000000
 #define ANSWER_MS 100
+#define CONTINUOUS_ANSWER_S 4
 /* Before each turn: what the one before it still does is over then. */
 #define PAUSE_NS 50000000u
 
@@ -24,7 +27,7 @@ struct target {
 };
 
 static struct target targets[TARGETS_MAX];
-static int target_count;
+static int target_count, is_continuous;
 static uint8_t packet[PACKET_MAX], body[PACKET_MAX], answer[PACKET_MAX];
 static size_t packet_bytes, body_bytes, seq_at;
 
@@ -42,6 +45,7 @@ static void add_target(char *text, const struct sockaddr_in *source) {
   if (bind(one->fd, (const struct sockaddr *)source, sizeof *source) < 0) fail("bind");
   if (connect(one->fd, (struct sockaddr *)&at, sizeof at) < 0) fail("connect");
   struct timeval wait = {.tv_usec = ANSWER_MS * 1000};
+  if (is_continuous) wait.tv_sec = CONTINUOUS_ANSWER_S;
   if (setsockopt(one->fd, SOL_SOCKET, SO_RCVTIMEO, &wait, sizeof wait) < 0) fail("SO_RCVTIMEO");
   one->trips_ns = malloc(TRIPS_MAX * sizeof *one->trips_ns);
   if (one->trips_ns == NULL) fail("malloc");
@@ -100,6 +104,7 @@ int main(int argc, char **argv) {
   double rate = atof(option(argc, argv, "--rate", "1000"));
   int turns = atoi(option(argc, argv, "--turns", NULL));
   int stay = atoi(option(argc, argv, "--stay", NULL));
+  is_continuous = atoi(option(argc, argv, "--continuous", "0"));
   packet_bytes = parse_hex(option(argc, argv, "--packet", NULL), packet, PACKET_MAX);
   body_bytes = parse_hex(option(argc, argv, "--body", NULL), body, PACKET_MAX);
   seq_at = (size_t)atoi(option(argc, argv, "--seq-at", NULL));
@@ -124,7 +129,12 @@ int main(int argc, char **argv) {
         uint64_t at = now_ns();
         if (at >= next) next = at;
         else wait_until(next);
-        trip(&targets[order[i]], number++ << 14);
+        struct target *one = &targets[order[i]];
+        trip(one, number++ << 14);
+        for (; is_continuous && one->count > 0 && one->count < TRIPS_MAX && one->trips_ns[one->count - 1] > step; trips++) {
+          one->trips_ns[one->count] = one->trips_ns[one->count - 1] - (uint32_t)step;
+          one->count++;
+        }
       }
     }
   }
