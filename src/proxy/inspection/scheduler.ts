@@ -208,6 +208,8 @@ export class InspectionScheduler {
    */
   #turn(turns: Turns, startMs: number, endMs: number): number {
     let nowMs = startMs;
+    // A turn that resumes a frame ends with that frame. Otherwise a queue of slow frames would never lose its turn.
+    const isResumed = turns.queue.isMidFrame();
     let left = TURN_BYTES + turns.deficit;
     while (left > 0 && nowMs < endMs) {
       const bytes = turns.queue.inspectNext();
@@ -216,6 +218,7 @@ export class InspectionScheduler {
       left -= cost;
       turns.budget.bytes -= cost;
       nowMs = this.#host.now();
+      if (isResumed && cost > 0) break;
     }
     turns.deficit = Math.min(0, left);
     return nowMs;

@@ -226,3 +226,25 @@ t.test('a large frame takes several short runs, and is finished before another b
   host.pass(5_000, false);
   t.ok(/^(a{40}b{40}|b{40}a{40})$/.test(slices.join('')));
 });
+
+t.test('a queue of small, slow frames does not keep the turn', async (t) => {
+  const host = manualHost();
+  let slices = 0;
+  const slow = {
+    waiting: () => true,
+    isMidFrame: () => slices % 101 !== 0,
+    inspectNext() {
+      host.spend(0.1);
+      return ++slices % 101 === 0 ? 100 : 0;
+    },
+  };
+  const slowFramesBefore: number[] = [];
+  const other = queueOf(10, () => slowFramesBefore.push(slices / 101));
+  new InspectionScheduler(host).add({ queues: [slow, other], bytesPerSecond: 1e6 });
+  for (let i = 0; i < 5; i++) {
+    const before = slices / 101;
+    other.frames.push(host.now());
+    host.pass(1_000, false);
+    t.ok((slowFramesBefore[i] ?? Number.POSITIVE_INFINITY) - before <= 1);
+  }
+});
