@@ -106,20 +106,20 @@ export function createScene(stage: Stage, hasKeys: boolean) {
   const settings = { transport: 'auto', rejectStreams: 'reset', limits: LIMITS } as const;
   const streams = createStreams(made.context, settings, undefined, timers);
   /** The bytes that are still to be read. Each socket gets one read per turn. */
-  const inFlight = new Map<PlayedSocket, (Buffer | 'fin')[]>();
-  const send = (socket: PlayedSocket, bytes: Uint8Array) =>
-    inFlight.set(socket, [...piecesOf(bytes, READ_BYTES).map((piece) => Buffer.from(piece)), 'fin']);
+  const inFlight = new Map<PlayedSocket, (Buffer | 'fin' | 'reset')[]>();
+  const send = (socket: PlayedSocket, bytes: Uint8Array, end: 'fin' | 'reset' = 'fin') =>
+    inFlight.set(socket, [...piecesOf(bytes, READ_BYTES).map((piece) => Buffer.from(piece)), end]);
   return {
     made,
     timers,
     streams,
     /** Opens a connection to the app, which responds with `answer`. */
-    connect(request: Uint8Array, answer: Uint8Array = NO_BYTES) {
+    connect(request: Uint8Array, answer: Uint8Array = NO_BYTES, end?: 'reset') {
       const client = new PlayedSocket(loop, 'accepted', false);
       const app = new PlayedSocket(loop, 'dialled', false);
       const dial = () => {
         loop.defer(() => app.connect());
-        send(app, answer);
+        send(app, answer, end);
         return app;
       };
       streams.accept(client, { direction: 'inbound', peer: PEER, dial });

@@ -132,3 +132,16 @@ t.test('work ends with its connection, or when the client must have given up', a
     );
   }
 });
+
+t.test('a reset reaches the client after a complete response, and instead of an incomplete one', async (t) => {
+  const message = largeMessage({ carrier: 'push/pull', compression: 'lzw', isEncrypted: false });
+  for (const isComplete of [true, false]) {
+    const scene = createScene('accept', false);
+    const answer = isComplete ? message.body : message.body.subarray(0, -1_000);
+    const { client } = scene.connect(message.request, answer, 'reset');
+    for (let i = 0; !client.closed && i < TURNS_MAX; i++) scene.turn();
+    t.equal(client.ending, 'reset');
+    if (isComplete) t.ok(message.isQuarantined(Buffer.concat(client.received), false));
+    else t.strictSame(client.received, []);
+  }
+});

@@ -26,6 +26,8 @@ export interface BufferSettings {
   readonly peer: string;
 }
 
+function* noWork(): Work {}
+
 /**
  * The memory that one buffered stream has reserved in the two budgets in budget.ts. One reservation covers the buffered
  * bytes, and is released once they have been written. The other covers the memory that the receiver allocates for the
@@ -97,6 +99,11 @@ export abstract class Hold implements Held {
       this.#pauseOrResume();
     });
     this.#pauseOrResume();
+  }
+
+  /** Calls `then` once the bytes that have arrived are scanned, unless they complete the message. */
+  protected ifIncomplete(then: () => void): void {
+    if (this.#state === 'reading') this.perform(noWork(), then);
   }
 
   /** Whether reading is paused for the scan, or for capacity in a budget. */
@@ -303,6 +310,7 @@ class HeldAnswer extends Hold implements RelayFlow {
   #release: Release | undefined;
   #flowing = false;
   #ended = false;
+  #isBroken = false;
 
   constructor(settings: BufferSettings, sink: FlowSink, release: Release) {
     super(settings);
@@ -325,6 +333,13 @@ class HeldAnswer extends Hold implements RelayFlow {
     else this.ended();
   }
 
+  /** A complete response is still forwarded, even if the reset arrives while it is being scanned or rewritten. */
+  break(): void {
+    this.#isBroken = true;
+    if (this.#flowing) this.#sink.break();
+    else this.ifIncomplete(() => this.#sink.break());
+  }
+
   protected pause(): void {
     this.#sink.pause();
   }
@@ -344,7 +359,8 @@ class HeldAnswer extends Hold implements RelayFlow {
     this.#sink.resume();
     for (const [i, bytes] of out.entries())
       this.#sink.write(bytes, i === out.length - 1 ? () => this.written() : undefined);
-    if (this.#ended) this.#sink.finish();
+    if (this.#isBroken) this.#sink.break();
+    else if (this.#ended) this.#sink.finish();
   }
 
   protected refused(reason: HoldRefusal): void {

@@ -20,6 +20,8 @@ export interface RelayFlow {
   push(chunk: Uint8Array): void;
   /** Signals that the sender has finished with a FIN. */
   end(): void;
+  /** Signals that the sender has reset. Only a flow that may still forward buffered bytes needs this. */
+  break?(): void;
   /** Whether all further bytes pass through unchanged. */
   isOpen?(): boolean;
 }
@@ -30,6 +32,8 @@ export interface FlowSink {
   write(bytes: Uint8Array, written?: () => void): void;
   /** Sends a FIN after all pending bytes. */
   finish(): void;
+  /** Resets the destination after all pending bytes. */
+  break(): void;
   /** Resets both sides. */
   cut(reason: RejectReason): void;
   /** Pause and resume reading from the source socket. */
@@ -194,15 +198,16 @@ class Relay implements SocketOwner {
   }
 
   onDrain(socket: StreamSocket): void {
-    if (socket === this.#downstream) this.#answer.drained();
-    else this.#request.drained();
+    if (socket === this.#downstream) this.#answer.resume();
+    else this.#request.resume();
   }
 
   onConnect(): void {}
 
   onError(socket: StreamSocket): void {
     if (socket === this.#downstream) this.#request.break();
-    else this.#answer.break();
+    else if (this.#answerFlow.break === undefined) this.#answer.break();
+    else this.#answerFlow.break();
   }
 
   /**
@@ -270,11 +275,6 @@ class RelayDirection implements FlowSink {
     if (!this.#to.write(chunk, done)) this.#from.pause();
   }
 
-  /** Called when the destination accepts bytes again. */
-  drained(): void {
-    if (!this.#from.destroyed) this.#from.resume();
-  }
-
   /**
    * Ends the destination socket only after every byte is written, because libuv cannot reset a socket while its FIN is
    * pending (EINVAL).
@@ -284,7 +284,6 @@ class RelayDirection implements FlowSink {
     this.#settle();
   }
 
-  /** Resets the destination socket, after the bytes that have already arrived are written. */
   break(): void {
     this.#broken = true;
     this.#settle();
@@ -295,7 +294,7 @@ class RelayDirection implements FlowSink {
   }
 
   resume(): void {
-    this.#from.resume();
+    if (!this.#from.destroyed) this.#from.resume();
   }
 
   #settle(): void {

@@ -45,7 +45,7 @@ function strictTls(raw: Socket, make: (ciphertext: Ciphertext) => TLSSocket): TL
   let hasCloseNotify = false;
   const ciphertext = new Ciphertext(raw, (why) => {
     if (!hasCloseNotify) tls.destroy(why ?? new Error('the connection ended without close_notify'));
-    else if (why !== undefined) afterEnd(tls, () => tls.destroy());
+    else if (why !== undefined) closeOnNextWrite(tls);
   });
   const tls = make(ciphertext);
   ciphertext.watch();
@@ -66,6 +66,17 @@ function strictTls(raw: Socket, make: (ciphertext: Ciphertext) => TLSSocket): TL
   // records.
   Object.defineProperty(tls, '_writev', { value: null });
   return tls;
+}
+
+/**
+ * Handles a reset after close_notify. The peer's data is complete, and the fence may still be checking it, so the
+ * socket stays open until it is written to or ended.
+ */
+function closeOnNextWrite(tls: TLSSocket): void {
+  tls._write = (_chunk, _encoding, done) => {
+    afterEnd(tls, () => tls.destroy());
+    done();
+  };
 }
 
 /** Calls `act` once `tls` has emitted 'end' and its listeners have had a chance to react. */

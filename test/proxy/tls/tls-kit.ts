@@ -6,6 +6,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { Duplex } from 'node:stream';
 import { type ConnectionOptions, connect as connectTls, createSecureContext, type TLSSocket } from 'node:tls';
 import { serveTls, type TlsTerms } from '../../../src/proxy/tls/tls-socket.ts';
 import { type Authority, createAuthority, type Issued } from '../../lab/certificates.ts';
@@ -129,4 +130,20 @@ export async function dialSecure(port: number, options: ConnectionOptions): Prom
   });
   await until('TLS', () => secure || recorded.ending() !== 'open');
   return { ...recorded, tls, raw };
+}
+
+/** Sends the bytes and close_notify, and then a reset instead of a FIN. */
+export async function sendAndReset(port: number, options: ConnectionOptions, bytes: Uint8Array): Promise<void> {
+  const raw = connect({ port, host: '127.0.0.1', noDelay: true });
+  const ciphertext = new Duplex({
+    read: () => undefined,
+    write: (chunk, _encoding, done) => void raw.write(chunk, done),
+    final: (done) => void setImmediate(() => setImmediate(done)),
+  });
+  raw.on('data', (chunk) => ciphertext.push(chunk));
+  const tls = connectTls({ socket: ciphertext, servername: 'member.test', ...options });
+  await once(tls, 'secureConnect');
+  tls.end(bytes);
+  await once(ciphertext, 'finish');
+  raw.resetAndDestroy();
 }

@@ -5,12 +5,14 @@
 
 import { connect } from 'node:net';
 import t from 'tap';
+import { compressMessage } from '../../../src/core/protocol/codec/compression.ts';
+import { MESSAGE_TYPE } from '../../../src/core/protocol/message-type.ts';
 import { containing, lacks, matches } from '../../matches.ts';
 import { framed, MESSAGE, marked } from '../cases.ts';
 import { dropped, FOREIGN, fenceTo, frames, makeContext, OWN, rejected } from '../harness.ts';
 import { ALERTMANAGER_STREAM, alertmanagerPacket, GOSSIP } from '../messages.ts';
-import { cutAt, dial, echo, pause, seeded, sendAll, startRecorder, until } from '../sockets.ts';
-import { dialSecure, makeCertificates, startTlsRecorder, type TlsDialler, termsOf } from './tls-kit.ts';
+import { cutAt, dial, echo, pause, type Recorded, seeded, sendAll, startRecorder, until } from '../sockets.ts';
+import { dialSecure, makeCertificates, sendAndReset, startTlsRecorder, type TlsDialler, termsOf } from './tls-kit.ts';
 
 const certificates = makeCertificates();
 const { authority, member, foreign } = certificates;
@@ -23,6 +25,8 @@ t.teardown(certificates.remove);
 const STREAM = framed('dskit-stream', marked('own', MESSAGE));
 const PACKET = framed('dskit-packet', marked('own', MESSAGE));
 const PACKET_STRIPPED = framed('dskit-packet', MESSAGE);
+
+const closeAtEnd = ({ socket }: Recorded) => void socket.on('end', () => socket.end());
 
 for (const maxVersion of ['TLSv1.3', 'TLSv1.2'] as const) {
   t.test(`${maxVersion}: a stream is read inside, stripped, answered, and both ends are clean`, async (t) => {
@@ -42,7 +46,7 @@ for (const maxVersion of ['TLSv1.3', 'TLSv1.2'] as const) {
 
   t.test(`${maxVersion}: packets of a dialler that closes at once, its own side reset, arrive whole`, async (t) => {
     const made = makeContext({ stage: 'enforce' });
-    const { target: app, fence } = await fenceTo(t, made, startTlsRecorder(MEMBER), dskit);
+    const { target: app, fence } = await fenceTo(t, made, startTlsRecorder(MEMBER, closeAtEnd), dskit);
     for (let i = 0; i < 20; i++) {
       const dialler = await dialSecure(fence.port, { ...AS_MEMBER, maxVersion });
       // Go closes a connection whose session tickets it never read, and Linux sends a reset after the FIN.
@@ -51,6 +55,25 @@ for (const maxVersion of ['TLSv1.3', 'TLSv1.2'] as const) {
     await until('every packet', () => app.connections.filter(({ ending }) => ending() === 'fin').length === 20);
     for (const connection of app.connections) t.strictSame(connection.received(), PACKET_STRIPPED);
     t.strictSame(rejected(made.reading()), {});
+    await fence.idle();
+  });
+
+  t.test(`${maxVersion}: a packet arrives if a reset follows close_notify during its scan`, async (t) => {
+    const { target: app, fence } = await fenceTo(
+      t,
+      makeContext({ stage: 'enforce' }),
+      startTlsRecorder(MEMBER, closeAtEnd),
+      dskit,
+    );
+    const large = compressMessage(Buffer.concat([Buffer.of(MESSAGE_TYPE.user), Buffer.alloc(500_000, 'ring')]), 0);
+    await sendAndReset(
+      fence.port,
+      { ...AS_MEMBER, maxVersion },
+      framed('dskit-packet', marked('own', Buffer.from(large))),
+    );
+    await until('the packet', () => app.connections[0]?.ending() === 'fin');
+    t.strictSame(app.connections[0]?.received(), framed('dskit-packet', Buffer.from(large)));
+    await fence.idle();
   });
 
   const breaks: Readonly<Record<string, (dialler: TlsDialler) => void>> = {
