@@ -116,7 +116,7 @@ t.test('large messages finish one after another, and a ping passes them all', as
   t.strictSame([first.app.ending, second.app.ending], ['fin', 'fin']);
 });
 
-t.test('work ends with its connection, or when the client must have given up', async (t) => {
+t.test('work ends with its connection, or when the client must have timed out', async (t) => {
   const { request } = largeMessage({ carrier: 'push/pull', compression: 'lzw', isEncrypted: false });
   for (const end of ['reset', 'timeout']) {
     const scene = createScene('accept', false);

@@ -173,8 +173,8 @@ export abstract class Hold implements Held {
 
 /**
  * Does the work that turns a scanned message into the bytes to forward. If that cannot finish at once, it gets the same
- * time limit as buffering, after which the client has given up. The caller must then close the returned object when the
- * stream ends.
+ * time limit as buffering, after which the client has timed out. The caller must then close the returned object when
+ * the stream ends.
  */
 export function releaseInTime<Result>(
   { timers, limits }: Pick<BufferSettings, 'timers' | 'limits'>,

@@ -650,8 +650,7 @@ const JOINED_MAX_BYTES = 16 * 1024;
  */
 function inFewWrites({ transport }: StreamHeader, first: readonly Uint8Array[]): readonly Uint8Array[] {
   if (first.length < 2 || transport === 'alertmanager') return first;
-  let bytes = 0;
-  for (const { length } of first) bytes += length;
+  const bytes = sizeOf(first);
   return bytes > JOINED_MAX_BYTES ? first : [Buffer.concat(first, bytes)];
 }
 
