@@ -97,6 +97,8 @@ export type AdoptionStep = Infer<typeof stepSchema>;
 const fenceSchema = briefFenceSchema.extend({
   /** Allowlisted addresses that recently sent the cluster label. They stand in for the members after a restart. */
   labelledPeers: strings.optional(),
+  /** Such addresses at which the app has never had a member, once the fence knows the members. */
+  unjoinedPeers: strings.optional(),
   /** When the response was built. */
   at: timestamp,
   next: nullableStage,

@@ -160,20 +160,23 @@ export class SymptomWatch {
   }
 
   #failedJoins(nowMs: number): readonly FailingPeer[] {
-    const joins = this.#history.all('join').filter(({ firstMs }) => nowMs - firstMs >= JOIN_WITHIN_MS);
     const { gossip } = this.#parts.inspection;
-    if (joins.length === 0 || gossip === undefined) return [];
+    if (gossip === undefined || this.#history.all('join').length === 0) return [];
     const { evidence, own } = this.#adoption;
-    if (whyUnreadable(evidence.situation()) !== undefined) return [];
     // The only member of a ring may dial its predecessor's address or an idle pod. Those failures stay on record, so a
     // pod that is listed later needs its own time to join.
     if (nowMs - (this.#lacksPeerSinceMs ?? nowMs) < JOIN_WITHIN_MS) return [];
     if (!this.#mayHavePeer(this.#missingMembers(), nowMs)) return [];
     const departed = new Set(gossip.members(nowMs).flatMap(({ state, address }) => (state === 'left' ? address : [])));
-    const unanswered = new Set(gossip.openJoins.all(nowMs).map(({ address }) => address));
-    return joins
-      .filter(({ address }) => !own.has(address) && !departed.has(address))
-      .filter(({ address, detail }) => detail.result !== 'completed' || unanswered.has(address))
+    const isReadable = whyUnreadable(evidence.situation()) === undefined;
+    const refusals = isReadable ? gossip.openJoins.all(nowMs) : this.#history.all('errorResponse');
+    const refused = new Set(refusals.map(({ address }) => address));
+    const attempts = this.#history.all('join').filter(({ address }) => !own.has(address) && !departed.has(address));
+    const failed = attempts.filter(({ address, detail }) => detail.result !== 'completed' || refused.has(address));
+    // If its gossip is unreadable, the app always seems to be alone. It is alone only if all peers have refused it.
+    if (!isReadable && (refused.size === 0 || failed.length < attempts.length)) return [];
+    return failed
+      .filter(({ firstMs }) => nowMs - firstMs >= JOIN_WITHIN_MS)
       .map(({ address, firstMs, detail }) => ({ name: undefined, address, sinceMs: firstMs, ...detail }));
   }
 

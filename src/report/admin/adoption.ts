@@ -124,11 +124,10 @@ function fullOf(fence: FenceState, { gateway, rings }: Pick<ProcessState, 'gatew
     ...arriving.map((row) => [row.address, 'arrive'] as const),
     ...missing.map((row) => [row.address, 'missing'] as const),
   ]);
-  const labelledPeers = labelledPeersOf(fence).filter((peer) => rows.every(({ address }) => address !== peer));
   const ring = rings.list().find(({ name }) => name === fence.config.cluster);
   return {
     ...briefOf(fence),
-    ...(labelledPeers.length > 0 && { labelledPeers }),
+    ...peersWithoutRow(fence, new Set(rows.map(({ address }) => address))),
     at: time(clock, fence.context.now()),
     next: nextStage(fence) ?? null,
     readyToAdvance: readyToAdvance(fence),
@@ -147,17 +146,17 @@ function fullOf(fence: FenceState, { gateway, rings }: Pick<ProcessState, 'gatew
   };
 }
 
-/**
- * Returns the allowlisted addresses that recently sent the cluster label. After a restart, the fence knows no members
- * until the next push/pull. These addresses stand in for the members during that time.
- */
-function labelledPeersOf(fence: FenceState): readonly string[] {
-  const { adoption, context } = fence;
+/** Lists the allowlisted addresses that recently sent the cluster label, but at which gossip shows no member. */
+function peersWithoutRow(fence: FenceState, rows: ReadonlySet<string>): Partial<AdoptionFence> {
+  const { adoption, context, inspection } = fence;
   const { tableMs, nowMs, windowMs } = adoption.evidence.situation();
-  if (tableMs > 0) return [];
-  return labelledSenders(fence, windowMs, nowMs)
+  const former = new Set(tableMs > 0 ? inspection.gossip?.members(nowMs).map(({ address }) => address) : []);
+  const peers = labelledSenders(fence, windowMs, nowMs)
+    .filter((address) => !rows.has(address) && !former.has(address))
     .filter((address) => context.admission().admits(address) && !adoption.own.has(address))
     .slice(0, ADOPTION_ROWS_MAX);
+  if (peers.length === 0) return {};
+  return tableMs > 0 ? { unjoinedPeers: peers } : { labelledPeers: peers };
 }
 
 /** Returns the stages that the fence can move to, in order. */

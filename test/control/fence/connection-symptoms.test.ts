@@ -2,6 +2,8 @@
 import t, { type Test } from 'tap';
 import type { FenceEnv } from '../../../src/control/fence/parts.ts';
 import type { ExchangeResult } from '../../../src/core/gossip/history/kinds.ts';
+import { MESSAGE_TYPE } from '../../../src/core/protocol/message-type.ts';
+import { noteStreamOfApp } from '../../../src/proxy/app.ts';
 import { appFrame, frame, ping, row } from '../../core/gossip/frames.ts';
 import { APP, pushPull } from '../../core/gossip/joins.ts';
 import { matches } from '../../matches.ts';
@@ -154,5 +156,26 @@ t.test("a running member that cannot be dialled is unreachable, unless its pod's
       gossipOf(fence).frame(frame({ peer: PEER, atMs: pod.clock.now() }), undefined);
     }
     t.equal(fence.symptoms.read().unreachable.length, count, `fence: ${hasFence}`);
+  }
+});
+
+t.test('with unreadable gossip, a join has failed only if every peer refuses the app', async (t) => {
+  const other = { ...PEER, address: '10.0.0.3' };
+  for (const end of ['the peer accepts it', 'another peer accepts it']) {
+    const { pod, fence, after, exchange } = await startRing(t, {}, { admit: { cidrs: ['10.0.0.0/8'] } });
+    const respond = (peer: typeof PEER, error?: string) => {
+      const source = frame({ kind: 'stream', direction: 'outbound', answer: true, peer, atMs: pod.clock.now() });
+      gossipOf(fence).frame(source, undefined);
+      if (error !== undefined) gossipOf(fence).message(source, { type: 'err', Error: error });
+      exchange('completed', peer);
+    };
+    noteStreamOfApp(fence.context, Uint8Array.of(MESSAGE_TYPE.encrypt));
+    exchange('stalled');
+    t.strictSame((await after(55)).failedJoins, [], 'a member that is down does not show that the app is alone');
+    respond(PEER, 'encryption is not configured');
+    const peerError = { from: 'app', text: 'encryption is not configured' };
+    matches(t, (await after(5)).failedJoins, [{ address: PEER.address, peerError }]);
+    respond(end === 'the peer accepts it' ? PEER : other);
+    t.strictSame((await after(5)).failedJoins, [], end);
   }
 });

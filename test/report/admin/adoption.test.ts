@@ -233,3 +233,19 @@ t.test('a leg that answers is told from one that was never asked', async (t) => 
   const [member] = (await get('/api/v1/adoption', fence)).value.fences[0]?.members ?? [];
   matches(t, member?.probe?.stream, { answered: new Date(NOW_MS - SECOND_MS).toISOString(), silentSince: null });
 });
+
+t.test('lists the allowed senders of the cluster label that are not members', async (t) => {
+  const ring = mergedRing();
+  const nowMs = START_MS + 4_000;
+  const member = ring.members(nowMs)[0]?.address ?? '';
+  const records = () => [member, '10.9.9.9', '192.0.2.1'].map((address) => ({ address, lastOwnMs: nowMs }));
+  const own = { has: () => false, port: 7946 };
+  const listsAfter = async (tableMs: number) => {
+    const change = { inspection: { gossip: ring }, context: { peers: { records } }, adoption: { own } } as never;
+    const fence = knownFence(change, { situation: situation([], { nowMs, tableMs }) });
+    const [{ labelledPeers, unjoinedPeers } = {}] = (await get('/api/v1/adoption', fence)).value.fences;
+    return { labelledPeers, unjoinedPeers };
+  };
+  t.strictSame(await listsAfter(0), { labelledPeers: [member, '10.9.9.9'], unjoinedPeers: undefined });
+  t.strictSame(await listsAfter(nowMs), { labelledPeers: undefined, unjoinedPeers: ['10.9.9.9'] });
+});

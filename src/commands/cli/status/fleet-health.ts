@@ -142,6 +142,9 @@ async function askPeer({ name, admin, address }: FleetPeer, ring: string): Promi
 function peersOf(fences: readonly AdoptionFence[], admin: string): FleetPeer[] {
   const local = new Set(fences.map(memberNameOf));
   const peers = new Map<string, FleetPeer>();
+  // If the apps refuse a new member, only that member's own fence may know about it.
+  for (const address of fences.flatMap(({ unjoinedPeers = [] }) => unjoinedPeers))
+    peers.set(address, { name: address, address, admin: adminAt(address, admin), mustRespond: false });
   for (const { name, address, state, inDns, belongs, fence } of fences.flatMap(({ members }) => members)) {
     if (belongs === 'foreign' || (name !== null && local.has(oneLine(name)))) continue;
     const outcome = fence?.outcome;
