@@ -11,7 +11,7 @@ import { lstat, open, rename, rm } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { type Clock, wallAheadMs, within } from '../../base/process/clock.ts';
-import { isRecord } from '../../base/process/json.ts';
+import { isRecord, parseJson } from '../../base/process/json.ts';
 import { NAME_MAX_CHARS } from '../../core/gossip/gossip.ts';
 import { type IndirectJoin, JOIN_MEMBERS_MAX, JOINS_MAX } from '../../core/gossip/indirect-joins.ts';
 import { canonicalAddress } from '../../core/policy/admission.ts';
@@ -359,12 +359,8 @@ type Entries = Map<string, Entry>;
  * file is unusable. `fault` is set if only some ring data is corrupt.
  */
 function parseState(bytes: Uint8Array): { readonly entries: Entries; readonly fault?: string } | string {
-  let value: unknown;
-  try {
-    value = JSON.parse(Buffer.from(bytes).toString('utf8'));
-  } catch {
-    return 'it is not JSON';
-  }
+  const value = parseJson(Buffer.from(bytes).toString('utf8'));
+  if (value === undefined) return 'it is not JSON';
   if (!isRecord(value)) return 'it is not a JSON object';
   const { version, fences } = value;
   if (typeof version === 'number' && version > VERSION) {

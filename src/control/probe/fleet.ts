@@ -11,6 +11,7 @@ import { isDeepStrictEqual } from 'node:util';
 import * as z from 'zod';
 import type { Clock } from '../../base/process/clock.ts';
 import { groupBy } from '../../base/process/group-by.ts';
+import { parseJson } from '../../base/process/json.ts';
 import { PEER_PORTS_MAX } from '../../core/gossip/other-ports.ts';
 import { readPodRef } from '../../core/policy/allowances.ts';
 import { REJECT_REASONS, type RejectReason } from '../../core/policy/reason.ts';
@@ -442,12 +443,8 @@ export type AdminAnswer =
  * Parses the body of a 200 response. The sender may be any program at the queried address, so every field is validated.
  */
 export function readAdminAnswer(body: string): AdminAnswer {
-  let value: unknown;
-  try {
-    value = JSON.parse(body);
-  } catch {
-    return { outcome: 'unknown', problem: 'not_json' };
-  }
+  const value = parseJson(body);
+  if (value === undefined) return { outcome: 'unknown', problem: 'not_json' };
   const { fences = [] } = readResponse(peerFencesSchema, value) ?? {};
   if (fences.length === 0 || fences.length > FENCES_MAX || !isComplete(fences)) return NOT_A_FENCE;
   const read = fences.map(readFence).filter((fence) => fence !== undefined);

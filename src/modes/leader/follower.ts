@@ -6,6 +6,7 @@
 
 import type { Clock } from '../../base/process/clock.ts';
 import { groupBy } from '../../base/process/group-by.ts';
+import { parseJson } from '../../base/process/json.ts';
 import { highestOrder, wasRaisedWithoutCommand } from '../../control/adoption/manual-step.ts';
 import type { Evidence } from '../../control/adoption/readiness/evidence.ts';
 import { isForeignMember } from '../../control/adoption/readiness/ownership.ts';
@@ -292,11 +293,7 @@ function ringsWithoutGossip(pods: readonly LocalPod[], reported: readonly Report
 }
 
 function parseRequest(body: string): ReportRequest | undefined {
-  try {
-    return reportRequestSchema.safeParse(JSON.parse(body)).data;
-  } catch {
-    return undefined;
-  }
+  return reportRequestSchema.safeParse(parseJson(body)).data;
 }
 
 function refusedLabelsOf({ inspection, context }: FenceState): Pick<RosterFence, 'refusedLabels'> {

@@ -1,5 +1,7 @@
 /** Adds a sidecar's containers, volumes and annotations to a pod, and removes them again. */
+
 import * as z from 'zod';
+import { parseJson } from '../../base/process/json.ts';
 import { valueAt } from '../../inputs/config/file/fields.ts';
 import { fieldsOf, listOf, textOf } from '../../inputs/kubernetes/fields.ts';
 import { ANNOTATION_PREFIX } from '../../inputs/kubernetes/pod.ts';
@@ -49,11 +51,7 @@ export function annotationOf(pod: unknown, key: string): unknown {
  * by name.
  */
 export function recordOf(pod: unknown): InjectionRecord {
-  try {
-    return recordSchema.parse(JSON.parse(textOf(annotationOf(pod, RECORD_ANNOTATION))));
-  } catch {
-    return {};
-  }
+  return recordSchema.safeParse(parseJson(textOf(annotationOf(pod, RECORD_ANNOTATION)))).data ?? {};
 }
 
 export function isInjected(pod: unknown): boolean {

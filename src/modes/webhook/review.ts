@@ -1,7 +1,7 @@
 /** Reads and answers an AdmissionReview of admission.k8s.io/v1. No I/O. */
 
 import * as z from 'zod';
-import { isRecord } from '../../base/process/json.ts';
+import { isRecord, parseJson } from '../../base/process/json.ts';
 import { formatPath } from '../../inputs/config/issues.ts';
 import { fieldsOf, textOf } from '../../inputs/kubernetes/fields.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
@@ -60,12 +60,8 @@ export interface ReviewDecision {
  * Parses a review, or returns an error message. The message never quotes the body, because a pod may contain secrets.
  */
 export function readReview(body: string): Review | string {
-  let value: unknown;
-  try {
-    value = JSON.parse(body);
-  } catch {
-    return 'the body is not JSON';
-  }
+  const value = parseJson(body);
+  if (value === undefined) return 'the body is not JSON';
   const { data, error } = reviewSchema.safeParse(value);
   if (data === undefined) {
     const path = error.issues[0]?.path.map(String) ?? [];

@@ -3,6 +3,7 @@
  * change.
  */
 
+import { parseJson } from '../../base/process/json.ts';
 import type { StepOrder } from '../../control/adoption/manual-step.ts';
 import type { Objection } from '../../control/adoption/readiness/readiness.ts';
 import type { StageAnswer, StageRequest } from '../../control/adoption/stage-guard.ts';
@@ -152,12 +153,8 @@ interface RequestBody {
 
 /** Parses the request's body. Returns an error message if it is invalid. */
 function readRequest({ body }: AdminRequest): RequestBody | string {
-  let value: unknown;
-  try {
-    value = JSON.parse(body);
-  } catch {
-    return 'the body is not JSON';
-  }
+  const value = parseJson(body);
+  if (value === undefined) return 'the body is not JSON';
   if (value === null || typeof value !== 'object' || Array.isArray(value)) return 'the body must be a JSON object';
   for (const key of Object.keys(value)) {
     // Do not reword the prefix "the body may hold". `stage --fleet` uses it to recognise a Ringfence release that does

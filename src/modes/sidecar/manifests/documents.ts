@@ -2,7 +2,9 @@
  * Splits a manifest file into documents, and parses each as Kubernetes does. Concatenating the documents' texts
  * reproduces the file.
  */
+
 import { type Document, parseDocument, visit } from 'yaml';
+import { parseJson } from '../../../base/process/json.ts';
 import { splitList } from './list-parts.ts';
 
 /**
@@ -151,10 +153,5 @@ function splitJson(text: string): string[] | undefined {
 }
 
 export function isJson(text: string): boolean {
-  try {
-    JSON.parse(text);
-    return true;
-  } catch {
-    return false;
-  }
+  return parseJson(text) !== undefined;
 }

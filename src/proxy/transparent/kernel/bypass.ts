@@ -3,7 +3,9 @@
  * Reading the counters requires nft and NET_ADMIN, and a running fence needs those for nothing else. If either is
  * missing, the counts are unknown, not zero.
  */
+
 import { execFile } from 'node:child_process';
+import { parseJson } from '../../../base/process/json.ts';
 import type { BypassDropped } from '../../contract.ts';
 import { isRefused } from './host-checks.ts';
 import { TABLE } from './rules.ts';
@@ -21,12 +23,7 @@ interface NftCounters {
  * several fences, the counter names end in the port. Returns undefined unless both counters are present.
  */
 export function parseCounters(json: string, port: number): BypassDropped | undefined {
-  let answer: NftCounters | null;
-  try {
-    answer = JSON.parse(json) as NftCounters | null;
-  } catch {
-    return undefined;
-  }
+  const answer = parseJson(json) as NftCounters | null | undefined;
   const named = (name: string) => answer?.nftables?.find(({ counter }) => counter?.name === name)?.counter;
   const packets = (name: string) => (named(`${name}_${port}`) ?? named(name))?.packets;
   const inbound = packets('bypass_in');
