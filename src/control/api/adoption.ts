@@ -97,7 +97,7 @@ export type AdoptionStep = Infer<typeof stepSchema>;
 const fenceSchema = briefFenceSchema.extend({
   /** Allowlisted addresses that recently sent the cluster label. They stand in for the members after a restart. */
   labelledPeers: strings.optional(),
-  /** Such addresses at which the app has never had a member, once the fence knows the members. */
+  /** Allowlisted addresses that recently sent the cluster label, but are not in the app's member table. */
   unjoinedPeers: strings.optional(),
   /** When the response was built. */
   at: timestamp,

@@ -95,12 +95,17 @@ export class SymptomWatch {
     const missing = this.#missingMembers();
     this.#missing = isAppUp && knowsMembers(situation) ? missing : [];
     this.#isAlone = !situation.evidence.some(isAliveOrSuspect);
-    if (!this.#isAlone || !isAppUp) {
+    if (!this.#isAlone || !isAppUp || (whyUnreadable(situation) !== undefined && this.#hasHeardSinceRefusal())) {
       this.#history.forget('join');
       this.#history.forget('errorResponse');
     }
     if (this.#isAlone && this.#mayHavePeer(missing, nowMs)) this.#lacksPeerSinceMs ??= nowMs;
     else this.#lacksPeerSinceMs = undefined;
+  }
+
+  #hasHeardSinceRefusal(): boolean {
+    const refusedMs = Math.max(0, ...this.#history.all('errorResponse').map(({ lastMs }) => lastMs));
+    return (this.#parts.inspection.gossip?.heardMs() ?? 0) > refusedMs;
   }
 
   #knownPeers(nowMs: number): KnownPeers {
@@ -160,23 +165,22 @@ export class SymptomWatch {
   }
 
   #failedJoins(nowMs: number): readonly FailingPeer[] {
+    const joins = this.#history.all('join').filter(({ firstMs }) => nowMs - firstMs >= JOIN_WITHIN_MS);
     const { gossip } = this.#parts.inspection;
-    if (gossip === undefined || this.#history.all('join').length === 0) return [];
+    if (joins.length === 0 || gossip === undefined) return [];
     const { evidence, own } = this.#adoption;
     // The only member of a ring may dial its predecessor's address or an idle pod. Those failures stay on record, so a
     // pod that is listed later needs its own time to join.
     if (nowMs - (this.#lacksPeerSinceMs ?? nowMs) < JOIN_WITHIN_MS) return [];
     if (!this.#mayHavePeer(this.#missingMembers(), nowMs)) return [];
     const departed = new Set(gossip.members(nowMs).flatMap(({ state, address }) => (state === 'left' ? address : [])));
+    // If the gossip is unreadable, the app always seems to be alone. Only an error response then shows a failed join.
     const isReadable = whyUnreadable(evidence.situation()) === undefined;
     const refusals = isReadable ? gossip.openJoins.all(nowMs) : this.#history.all('errorResponse');
     const refused = new Set(refusals.map(({ address }) => address));
-    const attempts = this.#history.all('join').filter(({ address }) => !own.has(address) && !departed.has(address));
-    const failed = attempts.filter(({ address, detail }) => detail.result !== 'completed' || refused.has(address));
-    // If its gossip is unreadable, the app always seems to be alone. It is alone only if all peers have refused it.
-    if (!isReadable && (refused.size === 0 || failed.length < attempts.length)) return [];
-    return failed
-      .filter(({ firstMs }) => nowMs - firstMs >= JOIN_WITHIN_MS)
+    return joins
+      .filter(({ address }) => !own.has(address) && !departed.has(address))
+      .filter(({ address, detail }) => refused.has(address) || (isReadable && detail.result !== 'completed'))
       .map(({ address, firstMs, detail }) => ({ name: undefined, address, sinceMs: firstMs, ...detail }));
   }
 

@@ -159,23 +159,24 @@ t.test("a running member that cannot be dialled is unreachable, unless its pod's
   }
 });
 
-t.test('with unreadable gossip, a join has failed only if every peer refuses the app', async (t) => {
-  const other = { ...PEER, address: '10.0.0.3' };
-  for (const end of ['the peer accepts it', 'another peer accepts it']) {
-    const { pod, fence, after, exchange } = await startRing(t, {}, { admit: { cidrs: ['10.0.0.0/8'] } });
-    const respond = (peer: typeof PEER, error?: string) => {
-      const source = frame({ kind: 'stream', direction: 'outbound', answer: true, peer, atMs: pod.clock.now() });
-      gossipOf(fence).frame(source, undefined);
-      if (error !== undefined) gossipOf(fence).message(source, { type: 'err', Error: error });
-      exchange('completed', peer);
-    };
-    noteStreamOfApp(fence.context, Uint8Array.of(MESSAGE_TYPE.encrypt));
-    exchange('stalled');
-    t.strictSame((await after(55)).failedJoins, [], 'a member that is down does not show that the app is alone');
-    respond(PEER, 'encryption is not configured');
-    const peerError = { from: 'app', text: 'encryption is not configured' };
-    matches(t, (await after(5)).failedJoins, [{ address: PEER.address, peerError }]);
-    respond(end === 'the peer accepts it' ? PEER : other);
-    t.strictSame((await after(5)).failedJoins, [], end);
-  }
+t.test('with unreadable gossip, a join has failed if the app hears nothing but refusals', async (t) => {
+  const { pod, fence, after, exchange } = await startRing(t, {}, { admit: { cidrs: ['10.0.0.0/8'] } });
+  const hearMember = () =>
+    gossipOf(fence).frame(frame({ peer: { ...PEER, address: '10.0.0.3' }, atMs: pod.clock.now() }), undefined);
+  const refuse = () => {
+    const source = frame({ kind: 'stream', direction: 'outbound', answer: true, peer: PEER, atMs: pod.clock.now() });
+    gossipOf(fence).frame(source, undefined);
+    gossipOf(fence).message(source, { type: 'err', Error: 'encryption is not configured' });
+    exchange('completed');
+  };
+  noteStreamOfApp(fence.context, Uint8Array.of(MESSAGE_TYPE.encrypt));
+  exchange('stalled');
+  t.strictSame((await after(55)).failedJoins, [], 'a member that is down does not show that the app is alone');
+  refuse();
+  const peerError = { from: 'app', text: 'encryption is not configured' };
+  matches(t, (await after(5)).failedJoins, [{ address: PEER.address, peerError }]);
+  t.strictSame((await after(60, hearMember)).failedJoins, [], 'the app has joined');
+  refuse();
+  t.strictSame(fence.symptoms.read().failedJoins, [], 'a later refusal, as from a recycled address');
+  t.strictSame((await after(60, hearMember)).failedJoins, []);
 });

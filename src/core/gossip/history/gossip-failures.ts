@@ -29,10 +29,8 @@ export class GossipFailures {
   }
 
   frame(source: FrameSource): void {
-    if (!isFromPeer(source) || (source.kind === 'stream' && !source.answer)) return;
-    // If the response is another error, `error` records it next.
-    const kind = source.answer ? 'errorResponse' : 'lostDatagram';
-    this.#history.succeed(kind, { address: source.peer.address }, source.atMs);
+    if (source.kind === 'packet' && isFromPeer(source))
+      this.#history.succeed('lostDatagram', { address: source.peer.address }, source.atMs);
   }
 
   /**

@@ -16,7 +16,7 @@ export interface FailureDetails {
   readonly exchange: { readonly result: ExchangeFailure; readonly bytes: number };
   /** The app opened a connection while it knew no other member. */
   readonly join: { readonly result: ExchangeResult | 'unreachable'; readonly cause?: string };
-  /** The peer's last response to the app was an error. `text` is escaped. */
+  /** The peer responded to the app with an error. `text` is escaped. */
   readonly errorResponse: { readonly from: 'fence' | 'app'; readonly text: string };
   /** The app joined an alive member again. The series began while the app's table lacked members (`unmerged`). */
   readonly repeatedJoin: undefined;
