@@ -61,6 +61,8 @@ export class AppPorts {
   #isStarting = false;
   /** Whether the pod's readiness may predate a reboot, because the API server has not responded yet. */
   #isReadinessStale = true;
+  /** Whether the pod's gossip port is closed, although other pods of its ring gossip. */
+  #isIdleMember = false;
   #nextCheckMs = 0;
   #nextSearchMs = 0;
 
@@ -81,7 +83,9 @@ export class AppPorts {
     this.#isStarting = planned.origin?.siblingOf !== undefined && nowMs - this.#notReadyAtMs < START_WITHIN_MS;
     const havePortsChanged = this.#checkPorts(planned, fences, nowMs);
     const hasFoundPort = this.#searchGossipPort(planned, fences, nowMs);
-    return havePortsChanged || hasFoundPort || this.#isStarting !== wasStarting;
+    const wasIdleMember = this.#isIdleMember;
+    this.#isIdleMember = this.#closedRing(planned.plan) !== undefined && fences.some(isInGossipingRing);
+    return havePortsChanged || hasFoundPort || this.#isStarting !== wasStarting || this.#isIdleMember !== wasIdleMember;
   }
 
   /** If a member's gossip port is closed, looks for gossip on its other ports. Returns true when it finds some. */
@@ -161,7 +165,7 @@ export class AppPorts {
    * - A sibling that does not listen on the gossip port has a fence at most while it is starting.
    * - A pod of an app that Ringfence recognises gets its fence immediately. It loses the fence if it becomes ready
    *   without listening. For example, Alertmanager does not listen if it has only one replica. If it gossips on
-   *   another port, it keeps the fence, so that its ring can report that.
+   *   another port, or if the rest of its ring gossips, it keeps the fence, which tells the ring why it is absent.
    * - Some recognised apps have components that never gossip (`hasIdlePods`). The pods of those apps keep their fences.
    * - An explicitly selected pod keeps its fence.
    *
@@ -171,7 +175,7 @@ export class AppPorts {
     // Whether the app may still open its gossip port. Normally that is so only until the pod is ready. But after a node
     // reboots, the pod file (the gateway's cache on disk) and the API server still report a pod as ready before its app
     // has started. So if the ring is above `observe`, readiness is ignored and the pod keeps its fence.
-    const mayOpen = pod.ready !== true || isAdvanced || this.#search.found() !== undefined;
+    const mayOpen = pod.ready !== true || isAdvanced || this.#isIdleMember || this.#search.found() !== undefined;
     const fences = plan.fences.filter((fence) => this.#needsFence(pod, origin, portOf(fence), mayOpen));
     if (fences.length === plan.fences.length) return plan;
     if (fences.length > 0) return { ...plan, fences, fixedSettings: `${plan.fixedSettings} ${fences.map(portOf)}` };
@@ -208,8 +212,12 @@ function carriesOnlyHttp2(fence: FenceState): boolean {
  * A member on another port would still dial the ring's gossiping members, and its fence would see that. So this pod
  * really is idle, even if a container such as a log shipper listens on a port that looks like a gossip port.
  */
-function isIdleInGossipingRing({ adoption: { unusedPort } }: FenceState): boolean {
-  return unusedPort.isUnused() && unusedPort.ringStages().length > 0;
+function isIdleInGossipingRing(fence: FenceState): boolean {
+  return fence.adoption.unusedPort.isUnused() && isInGossipingRing(fence);
+}
+
+function isInGossipingRing({ adoption }: FenceState): boolean {
+  return adoption.unusedPort.ringStages().length > 0;
 }
 
 function portOf({ mode }: FenceConfig): number {

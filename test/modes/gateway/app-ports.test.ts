@@ -19,7 +19,10 @@ function planAfter({ direction = 'outbound', excerpt = HTTP2, stage = 'observe',
   const planned = { ...known, plan: planPod(known, GATEWAY) };
   const fence = {
     config: planned.plan.fences[0],
-    adoption: { machine: { starting: () => false, stage: () => stage }, unusedPort: { isUnused: () => false } },
+    adoption: {
+      machine: { starting: () => false, stage: () => stage },
+      unusedPort: { isUnused: () => false, ringStages: () => [] },
+    },
     inspection: { gossip: { size: () => members, heardMs: () => 0 } },
     rejections: { rejections: () => [{ direction, excerpt, reason: 'stream_unknown_type' }] },
     path: { counts: () => ({ streamsOutbound: 1 }) },

@@ -89,6 +89,7 @@ t.test('a detected app keeps its fence, so that its ring reports the port', asyn
   const pod: Pod = { ...podOf(makePod('am-0', labels, [['mesh-tcp', 9094]], {})), ready: true };
   const origin = { app: knownAppOf(pod) } as PodOrigin;
   t.equal(watch(() => ({}), { pod, origin }).fences, 0);
+  t.equal(watch(() => ({}), { pod, origin, ringStages: ['observe'] }).fences, 1, 'the rest of its ring gossips');
   matches(t, watch(TCP_AND_UDP, { pod, origin }), { fences: 1, moved: { expected: 9094, actual: 7947 } });
 });
 
