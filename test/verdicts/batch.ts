@@ -17,8 +17,8 @@ import { evidenceOf, play } from './play.ts';
 /** On a busier machine the fences are starved of CPU, and rightly report that. */
 const LOAD_MAX = 2 * availableParallelism();
 const LOAD_WAIT_MAX_MS = 900_000;
-/** Cases that start together also end together, and their status commands then overload the machine. */
-const START_GAP_MS = 20_000;
+/** Cases that start together also end together, and overload the machine. So the starts are spread over this time. */
+const USUAL_CASE_MS = 160_000;
 
 export interface BatchOptions {
   /** How many cases run at a time. */
@@ -55,7 +55,7 @@ export async function runBatch(t: Test, cases: readonly Case[], options: BatchOp
       });
       running.add(done);
     });
-    if (waitsForLowLoad) await sleep(START_GAP_MS);
+    if (waitsForLowLoad) await sleep(USUAL_CASE_MS / jobs);
   }
   await Promise.all(running);
 }
