@@ -26,5 +26,8 @@ export function addNat(lab: Lab, member: Host, peers: readonly Host[], port: num
       chain out { type nat hook postrouting priority srcnat; ${outbound} }
     }`,
   ]);
+  // The member's own address stays reachable. Only the responses of such a connection pass this host, which would
+  // otherwise take them for a new connection and masquerade them.
+  nat.exec('sysctl', ['-qw', 'net.netfilter.nf_conntrack_tcp_loose=0']);
   for (const { ipv4 } of peers) member.exec('ip', ['route', 'add', ipv4, 'via', NAT_ADDRESS]);
 }
