@@ -187,11 +187,11 @@ export function composeAdoption(parts: FenceParts, admission: FenceAdmission, be
     now: clock.now,
     lastGossipMs: () => (guardsOutbound(settings.current) ? gossip?.heardMs() : undefined),
     expected: () => expected().filter((address) => !evidence.isIdle(address)),
-    isReady() {
+    readySinceMs() {
       // The fence cannot recognise gossip if the gossip has another label, or uses TLS that the fence does not
       // terminate. In those cases, seeing no gossip proves nothing.
       const situation = evidence.situation();
-      return ready.sinceMs() > 0 && !hasOtherLabel(situation) && situation.tlsWithoutCertificates?.() !== true;
+      return hasOtherLabel(situation) || situation.tlsWithoutCertificates?.() === true ? 0 : ready.sinceMs();
     },
     isIsolatedAt: probes.fleet.isIsolatedAt,
   });

@@ -22,10 +22,10 @@ export interface IsolationSources {
   /** The addresses at which a member is expected, apart from the app's own. */
   expected(): readonly string[];
   /**
-   * Whether the app is listening, and its traffic passes through the fence. The result is valid only while the app
-   * receives no gossip (`IsolationWatch.isQuiet`).
+   * Since when the app has been listening while the fence saw all its traffic, or 0. The result is valid only while the
+   * app receives no gossip (`IsolationWatch.isQuiet`).
    */
-  isReady(): boolean;
+  readySinceMs(): number;
   /** Whether the fence at the address reports that its app is isolated. */
   isIsolatedAt(address: string): boolean;
 }
@@ -46,7 +46,8 @@ export class IsolationWatch {
 
   /** Call it every few seconds. */
   tick(): void {
-    this.#sinceMs = this.isQuiet() && this.#sources.isReady() ? (this.#sinceMs ?? this.#sources.now()) : undefined;
+    const readyMs = this.isQuiet() ? this.#sources.readySinceMs() : 0;
+    this.#sinceMs = readyMs > 0 ? Math.max(readyMs, this.#sinceMs ?? this.#sources.now()) : undefined;
   }
 
   isIsolated(): boolean {

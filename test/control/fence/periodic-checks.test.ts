@@ -95,6 +95,19 @@ t.test('a ready app that hears from no listed peer is isolated', async (t) => {
   }
 });
 
+t.test('silence while the kernel fallback forwards the gossip does not show that the app is isolated', async (t) => {
+  const pod = new MockPod(t);
+  pod.listed.add(PEER);
+  const fence = await pod.startFence(pod.config({ stage: 'observe' }));
+  const endMs = pod.clock.now() + 100_000;
+  const absences = () => ({ count: 1, endMs: Math.min(endMs, pod.clock.now()), ms: 100_000, passed: 100, dropped: 0 });
+  Object.assign(pathOf(fence), { absences });
+  await pod.clock.pass(160_000);
+  t.notOk(fence.adoption.loneApp.isIsolated());
+  await pod.clock.pass(20_000);
+  t.ok(fence.adoption.loneApp.isIsolated(), 'the silence has continued since');
+});
+
 t.test('a listed member that responds but is not in the ring is reported as split off', async (t) => {
   const pod = new MockPod(t);
   pod.listed.add(PEER);

@@ -6,7 +6,7 @@ function unmetWith(change: object, before = change) {
   const usual = {
     lastGossipMs: () => 0,
     expected: () => ['a', 'b'],
-    isReady: () => true,
+    readySinceMs: () => 1,
     isIsolatedAt: (one: string) => one === 'b',
   };
   let nowMs = 1_000_000;
@@ -26,7 +26,7 @@ t.test('members have not met if both fences say that their apps are alone', asyn
   t.strictSame(unmetWith({}), [['b'], ['b']]);
   for (const change of [
     { isIsolatedAt: () => false },
-    { isReady: () => false },
+    { readySinceMs: () => 0 },
     { lastGossipMs: () => undefined },
     { lastGossipMs: () => Number.MAX_SAFE_INTEGER },
   ])
