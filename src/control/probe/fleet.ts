@@ -20,7 +20,7 @@ import { formatAddress, parseAddress } from '../../core/protocol/address.ts';
 import { hexOf } from '../../core/protocol/codec/text.ts';
 import { type FenceConfig, ringIdOf } from '../../inputs/config/resolve.ts';
 import type { Network } from '../../proxy/network.ts';
-import type { Evidence, FenceProblem, FenceReport, UnusedFence } from '../adoption/readiness/evidence.ts';
+import type { Evidence, FenceProblem, FenceReport } from '../adoption/readiness/evidence.ts';
 import { BRIEF_ADOPTION_PATH, type PeerFence, peerFenceSchema } from '../api/peer-fence.ts';
 import { evidenceOf, isComplete, readResponse } from '../api/read.ts';
 import { ProbeRotation } from './rotation.ts';
@@ -495,12 +495,7 @@ export function fencesOfRing(answer: AdminAnswer | undefined, ring: OwnRing): re
   return answer?.outcome === 'fences' ? answer.fences.filter((fence) => isOfRing(fence, ring)) : [];
 }
 
-interface NoFenceOfMember {
-  readonly problem: FenceProblem;
-  readonly member?: string;
-  readonly advertises?: string;
-  readonly unused?: UnusedFence;
-}
+type NoFenceOfMember = Omit<Extract<FenceReport, { outcome: 'unknown' }>, 'outcome' | 'atMs'>;
 
 /** Finds the fence of member `name` in one response, or returns why it cannot be identified. */
 function fenceOf(
@@ -511,18 +506,18 @@ function fenceOf(
   const ours = fences.filter((fence) => isOfRing(fence, ring));
   const [first] = ours;
   if (first === undefined) return { problem: 'other_cluster' };
+  const { stage, starting, ports, member, advertises } = first;
   if (ours.every(({ isUnused }) => isUnused))
-    return { problem: 'member_unknown', unused: { stage: first.stage, starting: first.starting } };
-  const [fence, ...more] = ours.filter(({ member }) => member !== null && member === name);
+    return { problem: 'member_unknown', unused: { stage, starting }, ...(ports && ours.length === 1 && { ports }) };
+  const [fence, ...more] = ours.filter((one) => one.member !== null && one.member === name);
   if (fence === undefined) {
-    const mayBe = name === undefined || ours.some(({ member }) => member === null);
+    const mayBe = name === undefined || ours.some((one) => one.member === null);
     const problem = mayBe ? 'member_unknown' : 'other_member';
-    const { member, advertises } = first;
     if (ours.length > 1 || !member) return { problem };
     return { problem, member, ...(advertises !== undefined && { advertises }) };
   }
   // If two fences of one app disagree, the response is forged or broken.
-  const agree = more.every(({ stage, starting }) => stage === fence.stage && starting === fence.starting);
+  const agree = more.every((one) => one.stage === fence.stage && one.starting === fence.starting);
   return agree ? { fence } : { problem: 'not_a_fence' };
 }
 

@@ -671,14 +671,17 @@ t.test('a fence whose port is unused says so, and its stage is not one that othe
   const { clock, fleet, state } = stand();
   state.targets = ['10.0.0.1', '10.0.0.2', '10.0.0.3', '10.0.0.4'];
   state.answers
-    .set('10.0.0.1', readAdminAnswer(JSON.stringify({ fences: [fence(null, { stage: 'observe', isUnused: true })] })))
+    .set(
+      '10.0.0.1',
+      readAdminAnswer(JSON.stringify({ fences: [fence(null, { stage: 'observe', isUnused: true, ports: [7000] })] })),
+    )
     .set('10.0.0.2', fences(fence('b', { stage: 'label', ports: [7946] })))
     .set('10.0.0.3', fences(fence(null, { starting: true })))
     .set('10.0.0.4', fences(fence('d', { stage: 'enforce', cluster: 'ours', label: OTHER })));
   fleet.start();
   t.teardown(fleet.stop);
   await clock.pass(INTERVAL_MS);
-  matches(t, fleet.report('10.0.0.1', undefined), { unused: { stage: 'observe', starting: false } });
+  matches(t, fleet.report('10.0.0.1', undefined), { unused: { stage: 'observe', starting: false }, ports: [7000] });
   t.strictSame(fleet.gossipingStages(), ['label']);
   t.strictSame([fleet.isGossipPort(7946), fleet.isGossipPort(7000)], [true, false]);
 });

@@ -102,6 +102,8 @@ export type FenceReport =
       readonly advertises?: string;
       /** Set if the responding fence's app is not a member, because the app does not use that gossip port. */
       readonly unused?: UnusedFence;
+      /** The ports that the unused fence intercepts, if it reports them. */
+      readonly ports?: readonly number[];
       readonly isBypassed?: true;
     };
 

@@ -13,9 +13,9 @@ export function isWithinOneStage(a: Stage, b: Stage): boolean {
   return Math.abs(STAGE_INDEX[a] - STAGE_INDEX[b]) <= 1;
 }
 
-/** Returns the peer's fence, if that fence has reported that its app does not use the gossip port. */
-export function unusedFenceOf({ fence }: Pick<Evidence, 'fence'>): UnusedFence | undefined {
-  return fence?.outcome === 'unknown' ? fence.unused : undefined;
+/** Returns the peer's fence, if it reports that the gossip port is unused. A fence on another port cannot know that. */
+export function unusedFenceOf({ fence, port }: Pick<Evidence, 'fence' | 'port'>): UnusedFence | undefined {
+  return fence?.outcome === 'unknown' && fence.ports?.includes(port) !== false ? fence.unused : undefined;
 }
 
 /**
