@@ -160,7 +160,7 @@ function fakeGuard(
           inspection: {},
           context: { now: () => 0, peers: { records: () => [] } },
           app: { learned: LEARNED },
-          adoption: { machine: machineAt(stage).machine, unusedPort: { isUnused: () => false } },
+          adoption: { machine: machineAt(stage).machine, unusedPort: { isUnused: () => false, ringStages: () => [] } },
         }) as unknown as Fence,
     ),
     stop: end('leave'),

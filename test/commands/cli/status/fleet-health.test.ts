@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import t, { type Test } from 'tap';
-import { ringOfFleet } from '../../../../src/commands/cli/status/fleet-health.ts';
+import { overviewOfFleet, ringOfFleet } from '../../../../src/commands/cli/status/fleet-health.ts';
 import type { MemberFacts } from '../../../../src/control/api/handover-facts.ts';
 import { matches } from '../../../matches.ts';
 import { processOf } from '../../../report/admin/helpers.ts';
@@ -34,4 +34,23 @@ t.test('apps that disagree about their label at observe are split', async (t) =>
   matches(t, await verdictWith(member('b', 'new')), { kind: 'split', text: /^No label: a\. Label "new": b\./ });
   for (const harmless of [{ appLabel: '' }, { verifiesLabel: false }, { isDown: true }, { isIdle: true }])
     t.not((await verdictWith({ ...member('b', 'new'), ...harmless })).kind, 'split', JSON.stringify(harmless));
+});
+
+t.test('asks the peers that have not joined, and misses an alive member that cannot be reached', async (t) => {
+  let asked = 0;
+  const server = createServer((_, out) => out.end(`{"asked":${++asked}}`)).listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  t.teardown(() => server.close().closeAllConnections());
+  const admin = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const askedAndMissing = async (fence: object) => {
+    asked = 0;
+    const local = { cluster: RING?.id, member: 'a', members: [], ...fence };
+    const { missing } = await overviewOfFleet({ rings: [RING] } as never, [local] as never, admin);
+    return [asked, missing.length];
+  };
+  const row = (change: object) => ({ members: [{ name: 'b', address: '127.0.0.1', state: 'alive', ...change }] });
+  t.strictSame(await askedAndMissing({ unjoinedPeers: ['127.0.0.1'] }), [1, 0]);
+  t.strictSame(await askedAndMissing(row({ name: null, state: null })), [1, 0], 'an unlabelled sender');
+  t.strictSame(await askedAndMissing(row({ fence: { outcome: 'none' } })), [0, 0], 'a member without a fence');
+  t.strictSame(await askedAndMissing(row({ fence: { outcome: 'unknown', problem: 'timeout' } })), [1, 1]);
 });
