@@ -29,7 +29,7 @@ export interface FleetPeer {
   readonly admin: string;
   /** The member's address. Unset for a gateway. */
   readonly address?: string;
-  /** Whether it runs a fence or cannot be reached, so that the ring's health is unknown without its response. */
+  /** Whether it is known to run a fence, so that the ring's health is unknown without its response. */
   readonly mustRespond: boolean;
 }
 
@@ -152,7 +152,7 @@ function peersOf(fences: readonly AdoptionFence[], admin: string): FleetPeer[] {
     const isExpected = inDns || name === null;
     const mayHaveFence = outcome === 'fence' ? state !== 'left' : outcome !== 'none' && (isAlive || isExpected);
     if (!mayHaveFence || peers.get(address)?.mustRespond) continue;
-    const mustRespond = isAlive && (outcome === 'fence' || ['timeout', 'unreachable'].includes(fence?.problem ?? ''));
+    const mustRespond = isAlive && outcome === 'fence';
     peers.set(address, { name: name ?? address, address, admin: adminAt(address, admin), mustRespond });
   }
   return [...peers.values()];

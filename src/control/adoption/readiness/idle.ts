@@ -14,8 +14,10 @@ export function isWithinOneStage(a: Stage, b: Stage): boolean {
 }
 
 /** Returns the peer's fence, if it reports that the gossip port is unused. A fence on another port cannot know that. */
-export function unusedFenceOf({ fence, port }: Pick<Evidence, 'fence' | 'port'>): UnusedFence | undefined {
-  return fence?.outcome === 'unknown' && fence.ports?.includes(port) !== false ? fence.unused : undefined;
+export function unusedFenceOf({ fence, name, port, listedPort }: Evidence): UnusedFence | undefined {
+  if (fence?.outcome !== 'unknown') return undefined;
+  const gossipPort = listedPort ?? (name === undefined ? undefined : port);
+  return gossipPort === undefined || fence.ports?.includes(gossipPort) !== false ? fence.unused : undefined;
 }
 
 /**

@@ -219,7 +219,7 @@ function recordLife(series: Entry, rule: SeriesRule, member: PeerMember, nowMs: 
   const hasRefuted = isAlive && member.incarnation > (series.member ?? member).incarnation;
   series.member = member;
   series.lifeMs = hasRefuted ? nowMs : Math.max(series.lifeMs, member.lastHeardMs ?? 0);
-  // A series that outlasts a death needs gossip that confirms the state, because the fence may have missed the death.
+  // The fence may have missed that the member died, so gossip must confirm that it is alive.
   const confirmedMs = member.lastSeenMs - Math.max(series.firstMs, member.stateSinceMs);
   const aliveMs = rule.about === 'alive member' ? nowMs - series.firstMs : confirmedMs;
   const hasStayedAlive = isAlive && aliveMs >= DECLARED_DEAD_MS;

@@ -32,8 +32,11 @@ t.test('without that confirmation it is not', async (t) => {
   t.equal(isIdle(pod(NO_FENCE), 'label'), false, 'it has no fence');
   for (const problem of ['timeout', 'unreachable', 'member_unknown', 'other_cluster'] as const)
     t.equal(isIdle(pod({ outcome: 'unknown', problem, atMs: NOW_MS }), 'label'), false, problem);
-  const onPorts = (ports: number[]) => isIdle(pod({ ...unusedAt('label'), ports } as FenceReport), 'label');
-  t.strictSame([onPorts([7000]), onPorts([7000, 7946])], [false, true], 'its fence is on another port');
+  const onPort7000 = (change: Partial<Evidence>) =>
+    isIdle(pod({ ...unusedAt('label'), ports: [7000] } as FenceReport, change), 'label');
+  t.equal(onPort7000({ name: 'a', state: 'dead', port: 7946 }), false, 'its member gossiped on another port');
+  t.equal(onPort7000({ listedPort: 7946 }), false, 'it is listed with another port');
+  t.equal(onPort7000({}), true, 'nothing shows that the port is wrong');
   t.equal(isIdle(pod(unusedAt('label'), { listed: false }), 'label'), false, 'no source lists it');
   t.equal(isIdle(pod(unusedAt('label'), { foreignLabel: Uint8Array.of(1) }), 'label'), false, 'a foreign member');
 });
