@@ -4,7 +4,7 @@ import type { FenceEnv } from '../../../src/control/fence/parts.ts';
 import type { ExchangeResult } from '../../../src/core/gossip/history/kinds.ts';
 import { MESSAGE_TYPE } from '../../../src/core/protocol/message-type.ts';
 import { noteStreamOfApp } from '../../../src/proxy/app.ts';
-import { appFrame, frame, ping, row } from '../../core/gossip/frames.ts';
+import { addressBytes, appFrame, frame, ping, row } from '../../core/gossip/frames.ts';
 import { APP, pushPull } from '../../core/gossip/joins.ts';
 import { matches } from '../../matches.ts';
 import { rejection } from '../telemetry/helpers.ts';
@@ -119,6 +119,25 @@ t.test('pings that keep being retried over TCP are reported for members only', a
       gossipOf(fence).message(appFrame({ kind: 'stream', peer, atMs: pod.clock.now() }), ping('', pod.app.name));
   });
   matches(t, retriedPings, [{ name: 'b-2', address: PEER.address }]);
+});
+
+t.test('pings that keep being relayed through other members are reported, and each probe counts once', async (t) => {
+  const { pod, fence, after, join } = await startRing(t);
+  join();
+  const request = {
+    ...ping('b-2'),
+    type: 'indirectPing',
+    Target: addressBytes(PEER.address),
+    Port: PEER.port,
+  } as const;
+  const probe = () => {
+    for (let relay = 0; relay < 3; relay++)
+      gossipOf(fence).message(appFrame({ atMs: pod.clock.now() }), { ...request, Nack: true });
+  };
+  for (let probes = 1; probes <= 8; probes++) {
+    probe();
+    t.equal((await after(10)).retriedPings.length, probes < 8 ? 0 : 1, `after ${probes}`);
+  }
 });
 
 t.test("at a gateway, a blocked peer's pod decides whether it is a member", async (t) => {

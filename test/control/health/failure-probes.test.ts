@@ -26,7 +26,7 @@ function scene<Kind extends FailureKind>(kind: Kind, detail: FailureDetails[Kind
     isFenceDown: async () => state.isFenceDown,
     round: () => ({ packet: ping, stream: ping, close() {} }),
   });
-  const member = { ...PEER, name: 'm-3', state: 'alive', stateSinceMs: 0, lastSeenMs: 0, incarnation: 1 } as const;
+  const member = { ...PEER, name: 'm-3', state: 'alive', stateSinceMs: 0, incarnation: 1 } as const;
   const memberAt = () => ({ ...member, lastHeardMs: state.isSending ? state.nowMs : 0 });
   const fail = () => history.fail(kind, PEER, state.nowMs, detail);
   /** Resolves with whether the series is lasting. */

@@ -1,7 +1,7 @@
 /** Records the failures and successes that the ring's own gossip shows. */
 import { escapeText } from '../../protocol/codec/text.ts';
 import type { Message, MessageOf } from '../../protocol/messages.ts';
-import { type FrameSource, isFromPeer, NAME_MAX_CHARS } from '../gossip.ts';
+import { addressText, type FrameSource, isFromPeer, NAME_MAX_CHARS } from '../gossip.ts';
 import type { Members } from '../members.ts';
 import { CAUSE_MAX_BYTES, SERIES_RULES } from './kinds.ts';
 import type { PeerHistory } from './peer-history.ts';
@@ -60,6 +60,8 @@ export class GossipFailures {
       if (message.type === 'ping') this.#history.fail('retriedPing', source.peer, atMs, undefined);
       if (message.type === 'ackResp') this.#recordLostDatagram(source);
     }
+    if (message.type === 'indirectPing' && !isFromPeer(source))
+      this.#history.fail('retriedPing', { address: addressText(message.Target), port: message.Port }, atMs, undefined);
     if (message.type === 'suspect' || message.type === 'dead') this.accusation(message, atMs);
     if ((message.type !== 'ping' && message.type !== 'suspect') || isFromPeer(source)) return;
     const member = this.#members.get(message.Node);

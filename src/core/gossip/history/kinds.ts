@@ -20,9 +20,9 @@ export interface FailureDetails {
   readonly errorResponse: { readonly from: 'fence' | 'app'; readonly text: string };
   /** The app joined an alive member again. The series began while the app's table lacked members (`unmerged`). */
   readonly repeatedJoin: undefined;
-  /** The app retried a ping over TCP, because no ack arrived in time over UDP. */
+  /** The app retried a ping over TCP or through other members, because no ack arrived in time. */
   readonly retriedPing: undefined;
-  /** Such a ping was answered. The next datagram from the peer ends the series. */
+  /** A ping over TCP was answered. The next datagram from the peer ends the series. */
   readonly lostDatagram: undefined;
   /** Any member suspected the peer. A member's table does not identify the accuser. */
   readonly suspicion: {
@@ -110,7 +110,14 @@ export const SERIES_RULES: Readonly<Record<FailureKind, SeriesRule>> = {
   errorResponse: { count: 1, spanMs: 0, about: 'address', pauseMs: Number.POSITIVE_INFINITY, endsWith: 'success only' },
   // Serf and Consul retry a failed join every 30 s by default.
   repeatedJoin: { count: 3, spanMs: SLOW_MOMENT_MS, about: 'alive member', pauseMs: 45_000, endsWith: 'contact' },
-  retriedPing: { count: 8, spanMs: SLOW_MOMENT_MS, about: 'alive member', pauseMs: 20_000, endsWith: 'contact' },
+  retriedPing: {
+    count: 8,
+    spanMs: SLOW_MOMENT_MS,
+    attemptMs: 200,
+    about: 'alive member',
+    pauseMs: 20_000,
+    endsWith: 'contact',
+  },
   // A link that is merely lossy drops some datagrams, but not all. In a ring of 100, pings are about 100 s apart.
   lostDatagram: { count: 4, spanMs: 20_000, about: 'alive member', pauseMs: 120_000, endsWith: 'success only' },
   suspicion: { count: 3, spanMs: SLOW_MOMENT_MS, about: 'member', pauseMs: 90_000, endsWith: 'contact' },

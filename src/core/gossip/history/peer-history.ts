@@ -42,7 +42,7 @@ export interface FailureSeries<Kind extends FailureKind = FailureKind> extends P
 
 export type PeerMember = Pick<
   MemberView,
-  'name' | 'address' | 'port' | 'state' | 'stateSinceMs' | 'incarnation' | 'lastSeenMs' | 'lastHeardMs'
+  'name' | 'address' | 'port' | 'state' | 'stateSinceMs' | 'incarnation' | 'lastHeardMs'
 >;
 
 /** A time in which the fence's process did not run. */
@@ -219,10 +219,7 @@ function recordLife(series: Entry, rule: SeriesRule, member: PeerMember, nowMs: 
   const hasRefuted = isAlive && member.incarnation > (series.member ?? member).incarnation;
   series.member = member;
   series.lifeMs = hasRefuted ? nowMs : Math.max(series.lifeMs, member.lastHeardMs ?? 0);
-  // The fence may have missed that the member died, so gossip must confirm that it is alive.
-  const confirmedMs = member.lastSeenMs - Math.max(series.firstMs, member.stateSinceMs);
-  const aliveMs = rule.about === 'alive member' ? nowMs - series.firstMs : confirmedMs;
-  const hasStayedAlive = isAlive && aliveMs >= DECLARED_DEAD_MS;
+  const hasStayedAlive = isAlive && rule.about === 'alive member' && nowMs - series.firstMs >= DECLARED_DEAD_MS;
   series.wasRunning ||= hasStayedAlive || series.lifeMs - series.firstMs >= STOPPING_MS;
 }
 

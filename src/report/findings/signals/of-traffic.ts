@@ -53,7 +53,7 @@ export function measureExchanges(reading: RingReading): Measurement {
 function measurePings(reading: RingReading): Measurement | undefined {
   const retried = seenBy(reading, ({ retriedPings }) => retriedPings);
   const say = (peers: string, apps: string) =>
-    `UDP pings from ${apps} to ${peers} keep timing out, and are retried over TCP. Check for packet loss, latency, and firewalls that block UDP.`;
+    `Pings from ${apps} to ${peers} keep timing out, and are retried over TCP or through other members. Check for packet loss, latency, and firewalls.`;
   return measurementOf(reading, 'unknown', retried, say);
 }
 

@@ -21,16 +21,7 @@ function ring(kind: FailureKind) {
   const members = new Map<string, PeerMember>(
     ['a', 'b'].map((name) => [
       name,
-      {
-        name,
-        address: name,
-        port: 7946,
-        state: 'alive',
-        stateSinceMs: 0,
-        lastSeenMs: 0,
-        incarnation: 5,
-        lastHeardMs: undefined,
-      },
+      { name, address: name, port: 7946, state: 'alive', stateSinceMs: 0, incarnation: 5, lastHeardMs: undefined },
     ]),
   );
   const change = (change: Partial<PeerMember>, name = 'a') =>
@@ -146,22 +137,11 @@ t.test('connections to a member fail for a reason only if it is running', async 
     };
     return pass(600, each).length > 0;
   };
-  t.notOk(isLasting('dial', 0), 'it has died, however long the fence considers it alive');
+  t.notOk(isLasting('dial', 0), 'it has died, however long gossip calls it alive');
   t.notOk(isLasting('dial', 10), 'it stopped listening shortly before it exited');
   t.ok(isLasting('dial', 15));
   t.ok(isLasting('dial', 0, true), 'it refutes suspicions');
   t.ok(isLasting('exchange', 0), 'it accepts connections, and stays alive');
-});
-
-t.test('a member that cannot be dialled is running if the member tables keep confirming it', async (t) => {
-  const { state, change, fail, pass } = ring('dial');
-  state.isHeard = false;
-  const each = () => {
-    fail();
-    change({ lastSeenMs: state.nowMs });
-  };
-  t.equal(pass(40, each).length, 0);
-  t.equal(pass(20, each).length, 1);
 });
 
 t.test('failures that are close together count as one', async (t) => {
