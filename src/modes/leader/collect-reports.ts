@@ -6,6 +6,7 @@
 import { randomUUID } from 'node:crypto';
 import { request } from 'node:http';
 import { type Clock, timeoutSignal } from '../../base/process/clock.ts';
+import { parseJson } from '../../base/process/json.ts';
 import { inLanes } from '../../base/process/lanes.ts';
 import type { GatewayAddress } from '../../control/fence/leader.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
@@ -98,11 +99,7 @@ async function queryWithTokens(
 }
 
 function parseErrorBody(body: string): ReturnType<typeof fieldsOf> {
-  try {
-    return fieldsOf(JSON.parse(body));
-  } catch {
-    return { error: 'no reason given' };
-  }
+  return fieldsOf(parseJson(body) ?? { error: 'no reason given' });
 }
 
 /** The result of querying one node. */

@@ -3,9 +3,11 @@
  * The container runtime caches the CNI plugin's result for each pod in a file. Only root can read those files, so the
  * gateway reads them through a `grep` process that has the necessary capability.
  */
+
 import { execFile } from 'node:child_process';
 import { Backoff } from '../../../base/process/backoff.ts';
 import type { Clock } from '../../../base/process/clock.ts';
+import { parseJson } from '../../../base/process/json.ts';
 import { formatAddress, parseAddress } from '../../../core/protocol/address.ts';
 import type { Pod } from '../../../inputs/kubernetes/pod.ts';
 import { withCapability } from './capabilities.ts';
@@ -145,12 +147,8 @@ interface CachedInfo {
 }
 
 function parseLine(line: string): CachedInfo {
-  try {
-    return line.startsWith('{') ? (JSON.parse(line) as CachedInfo) : {};
-  } catch {
-    // The file is still being written.
-    return {};
-  }
+  // The file may still be incomplete.
+  return line.startsWith('{') ? ((parseJson(line) ?? {}) as CachedInfo) : {};
 }
 
 /** Reads all files of `directory`. */
