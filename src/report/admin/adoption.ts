@@ -150,13 +150,14 @@ function fullOf(fence: FenceState, { gateway, rings }: Pick<ProcessState, 'gatew
 function peersWithoutRow(fence: FenceState, rows: ReadonlySet<string>): Partial<AdoptionFence> {
   const { adoption, context, inspection } = fence;
   const { tableMs, nowMs, windowMs } = adoption.evidence.situation();
-  const former = new Set(tableMs > 0 ? inspection.gossip?.members(nowMs).map(({ address }) => address) : []);
-  const peers = labelledSenders(fence, windowMs, nowMs)
-    .filter((address) => !rows.has(address) && !former.has(address))
-    .filter((address) => context.admission().admits(address) && !adoption.own.has(address))
-    .slice(0, ADOPTION_ROWS_MAX);
+  const peers = labelledSenders(fence, windowMs, nowMs).filter(
+    (address) => !rows.has(address) && context.admission().admits(address) && !adoption.own.has(address),
+  );
   if (peers.length === 0) return {};
-  return tableMs > 0 ? { unjoinedPeers: peers } : { labelledPeers: peers };
+  if (tableMs <= 0) return { labelledPeers: peers.slice(0, ADOPTION_ROWS_MAX) };
+  const former = new Set(inspection.gossip?.members(nowMs).map(({ address }) => address));
+  const unjoinedPeers = peers.filter((address) => !former.has(address)).slice(0, ADOPTION_ROWS_MAX);
+  return unjoinedPeers.length === 0 ? {} : { unjoinedPeers };
 }
 
 /** Returns the stages that the fence can move to, in order. */

@@ -3,7 +3,7 @@
  * change.
  */
 
-import { parseJson } from '../../base/process/json.ts';
+import { isRecord, parseJson } from '../../base/process/json.ts';
 import type { StepOrder } from '../../control/adoption/manual-step.ts';
 import type { Objection } from '../../control/adoption/readiness/readiness.ts';
 import type { StageAnswer, StageRequest } from '../../control/adoption/stage-guard.ts';
@@ -155,14 +155,14 @@ interface RequestBody {
 function readRequest({ body }: AdminRequest): RequestBody | string {
   const value = parseJson(body);
   if (value === undefined) return 'the body is not JSON';
-  if (value === null || typeof value !== 'object' || Array.isArray(value)) return 'the body must be a JSON object';
+  if (!isRecord(value)) return 'the body must be a JSON object';
   for (const key of Object.keys(value)) {
     // Do not reword the prefix "the body may hold". `stage --fleet` uses it to recognise a Ringfence release that does
     // not support `check`.
     if (!['fence', 'label', 'stage', 'force', 'check'].includes(key))
       return 'the body may hold fence, label, stage, force and check only';
   }
-  const { fence, label, stage, force, check } = value as Readonly<Record<string, unknown>>;
+  const { fence, label, stage, force, check } = value;
   if (fence !== undefined && typeof fence !== 'string') return 'fence must be a string';
   if (label !== undefined && (typeof label !== 'string' || fence !== undefined)) {
     return 'label must be a string, and cannot be combined with fence';

@@ -149,8 +149,8 @@ function peersOf(fences: readonly AdoptionFence[], admin: string): FleetPeer[] {
     if (belongs === 'foreign' || (name !== null && local.has(oneLine(name)))) continue;
     const outcome = fence?.outcome;
     const isAlive = state === 'alive' || state === 'suspect';
-    const isExpected = inDns || name === null;
-    const mayHaveFence = outcome === 'fence' ? state !== 'left' : outcome !== 'none' && (isAlive || isExpected);
+    const isListedOrUnnamed = inDns || name === null;
+    const mayHaveFence = outcome === 'fence' ? state !== 'left' : outcome !== 'none' && (isAlive || isListedOrUnnamed);
     if (!mayHaveFence || peers.get(address)?.mustRespond) continue;
     const mustRespond = isAlive && outcome === 'fence';
     peers.set(address, { name: name ?? address, address, admin: adminAt(address, admin), mustRespond });

@@ -11,7 +11,9 @@
  * gossip shows which was intended, so each key is a list of possible interpretations, called readings. Error messages
  * never include any of the file's content.
  */
+
 import { isUtf8 } from 'node:buffer';
+import { parseJson } from '../../../base/process/json.ts';
 import { decodeTextFile } from '../../../core/protocol/codec/text-file.ts';
 import { sameBytes } from '../../../core/protocol/label.ts';
 import { KEY_READINGS_MAX } from '../../../core/protocol/limits.ts';
@@ -70,12 +72,8 @@ function parseText(text: string): readonly KeyReadings[] | string {
 }
 
 function parseKeyring(text: string): readonly KeyReadings[] | string {
-  let list: readonly unknown[];
-  try {
-    list = JSON.parse(text);
-  } catch {
-    return 'it starts like a JSON array but is not valid JSON';
-  }
+  const list = parseJson(text);
+  if (!Array.isArray(list)) return 'it starts like a JSON array but is not valid JSON';
   return decodeKeys(list.map((key, i) => [`key ${i + 1} of the array`, typeof key === 'string' ? key.trim() : '']));
 }
 
