@@ -72,6 +72,7 @@ ENV NODE_ENV=production \
     MALLOC_ARENA_MAX=2
 HEALTHCHECK --interval=10s --timeout=3s --start-period=5s \
   CMD ["node", "-e", "fetch('http://127.0.0.1:9746/healthz').then(r => process.exit(r.ok ? 0 : 1), () => process.exit(1))"]
-# As an argument, because a node with file capabilities does not read NODE_OPTIONS.
-ENTRYPOINT ["node", "--max-semi-space-size=4", "/opt/ringfence/dist/ringfence.js"]
+# These are arguments, because a node with file capabilities does not read NODE_OPTIONS.
+# V8 has four background threads by default. On a busy core, the thread that forwards gossip waits for a time slice of each.
+ENTRYPOINT ["node", "--max-semi-space-size=4", "--v8-pool-size=1", "/opt/ringfence/dist/ringfence.js"]
 CMD ["run", "-c", "/etc/ringfence/ringfence.yaml"]

@@ -10,17 +10,7 @@ import type { Host, Lab } from '../test/lab/lab.ts';
 import { parseMetrics, sumMetric } from '../test/lab/metrics.ts';
 import { CORES, pin, sleep, type Usage, usageOver } from './processes.ts';
 import { megabytes, type Pace, percent, ratio, type Section, withSpread } from './section.ts';
-import {
-  fenceConfig,
-  GOSSIP_PORT,
-  guard,
-  IMAGE_ENV,
-  inLab,
-  OTHER_PORT,
-  openDns,
-  openGateway,
-  startOtherProxy,
-} from './stand.ts';
+import { fenceConfig, GOSSIP_PORT, guard, inLab, OTHER_PORT, openDns, openGateway, startOtherProxy } from './stand.ts';
 
 const MEMBERS = 20;
 /** The pods of the smaller gateway. The larger one has the rest of the ring. */
@@ -245,7 +235,7 @@ export async function startSidecars(
     admin: { address: '0.0.0.0:9746' },
   };
   const fences = [];
-  const options = { until: 'spawned', env: IMAGE_ENV } as const;
+  const options = { until: 'spawned' } as const;
   for (const [i, host] of hosts.entries()) {
     const build = buildAt(i);
     dns.use(host);

@@ -4,7 +4,7 @@ import { arrivedAt, openUdpArm, sendDatagrams, udpSinkArgs } from './datagrams.t
 import { FOREIGN_LABEL, gossipPacket } from './payloads.ts';
 import { CORES, costOver, native, sleep, start } from './processes.ts';
 import { figure, type Pace, percent, type Section, withSpread } from './section.ts';
-import { APP_UID, addSender, fenceConfig, GOSSIP_PORT, IMAGE_ENV, inLab } from './stand.ts';
+import { APP_UID, addSender, fenceConfig, GOSSIP_PORT, inLab } from './stand.ts';
 
 const FLOOD_RATE = 60_000;
 /** The flood guard is on and its code is compiled by then. */
@@ -46,7 +46,7 @@ async function measureFlood(lab: Lab, { rounds }: Pace): Promise<readonly number
 
 async function measureStart(host: Host, sender: Host): Promise<number> {
   const [packet, at] = [gossipPacket(), `${host.ipv4}:${GOSSIP_PORT}`];
-  const fence = await host.fence(fenceConfig(), { until: 'spawned', env: IMAGE_ENV });
+  const fence = await host.fence(fenceConfig(), { until: 'spawned' });
   const spawnedMs = performance.now();
   // The kernel rules are installed by now, so no datagram gets past the fence.
   const sink = start(host, CORES.load, native('udp-sink'), udpSinkArgs(packet, true, at), APP_UID);

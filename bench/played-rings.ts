@@ -12,7 +12,7 @@ import type { PlayedRing } from './played-peers.ts';
 import { sleep, type Usage, usageOver } from './processes.ts';
 import { serfArgs } from './quiet-rings.ts';
 import { megabytes, NO_FIGURE, percent, ratio, type Section } from './section.ts';
-import { APP_UID, fenceConfig, GOSSIP_PORT, IMAGE_ENV, inLab } from './stand.ts';
+import { APP_UID, fenceConfig, GOSSIP_PORT, inLab } from './stand.ts';
 
 const PLAY_PEERS = [
   '--import',
@@ -97,7 +97,7 @@ async function startRing(
   const addresses = Array.from({ length: size - 1 }, (_, i) => `10.99.${Math.floor(i / 250)}.${(i % 250) + 1}`);
   const played: PlayedRing = { app, appAddress: host.ipv4, addresses };
   await others.spawn(process.execPath, [...PLAY_PEERS, JSON.stringify(played)]).waitFor(/^up$/);
-  const fence = dist && (await startFence(host, dist, fenceConfig(), { env: IMAGE_ENV }));
+  const fence = dist && (await startFence(host, dist, fenceConfig()));
   const [member, seed = ''] = [`member-${host.ipv4}`, addresses[0]];
   const env = { GOMAXPROCS: '1', HEARTBEAT: '5s' };
   const { pid } =

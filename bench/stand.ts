@@ -134,7 +134,7 @@ const ADMIT = { cidrs: ['10.0.0.0/8'] };
 
 /** Puts a sidecar or a gateway's fence in front of the app on `host`, and returns the process id. */
 async function startFenceOf(lab: Lab, host: Host, proxy: 'fence' | 'gateway' | 'unconfined'): Promise<number> {
-  if (proxy === 'fence') return (await host.fence(fenceConfig(), { until: 'ready', env: IMAGE_ENV })).process().pid;
+  if (proxy === 'fence') return (await host.fence(fenceConfig(), { until: 'ready' })).process().pid;
   const isConfined = proxy === 'gateway';
   const gateway = await openGateway(lab, { cluster: LABEL, admit: ADMIT }, `node-of-${proxy}`, isConfined);
   await guard(gateway, [{ host, name: host.name, release: 'bench' }]);
@@ -184,9 +184,6 @@ export async function guard(gateway: Gateway, pods: readonly LabPod[], node?: st
     .findLast((line) => line.includes('"guards '));
   return Date.parse((JSON.parse(last ?? '') as { time: string }).time) - fromMs;
 }
-
-/** As the image starts node (Dockerfile). */
-export const IMAGE_ENV = { NODE_OPTIONS: '--max-semi-space-size=4' };
 
 /** A fence as people run it: what is not named is the default, shield and inspection included. */
 export function fenceConfig(settings: object = {}): object {

@@ -855,7 +855,7 @@ spec:
           imagePullPolicy: IfNotPresent
           # `kubectl exec` joins the current network namespace of PID 1. The gateway keeps entering those of the members, so it must not be PID 1.
           # `timeout 0` has no time limit: it only starts the image's entrypoint, and forwards signals and the exit code.
-          command: [ timeout, --foreground, "0", node, --max-semi-space-size=4, /opt/ringfence/dist/ringfence.js ]
+          command: [ timeout, --foreground, "0", node, --max-semi-space-size=4, --v8-pool-size=1, /opt/ringfence/dist/ringfence.js ]
           args: [ gateway, -c, /etc/ringfence/ringfence.yaml ]
           env:
             - name: NODE_NAME

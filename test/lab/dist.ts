@@ -1,6 +1,6 @@
 /** A copy of the built fence that the fence's own user can read: the checkout may lie under a directory that it cannot. */
 import { execFileSync, spawnSync } from 'node:child_process';
-import { chmodSync, cpSync, existsSync, mkdirSync, mkdtempSync, rmSync, symlinkSync } from 'node:fs';
+import { chmodSync, cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
@@ -13,6 +13,8 @@ export interface Dist {
   readonly root: string;
   /** The node binary to run it with. */
   readonly node: string;
+  /** The flags with which this version's image starts Node.js. */
+  readonly nodeFlags: readonly string[];
   /** `ringfence.js` of the copy. */
   readonly entry: string;
   remove(): void;
@@ -39,7 +41,19 @@ export function copyDist(source: string = process.env['RINGFENCE_DIST'] ?? BUILT
   }
   cpSync(join(BUILT, '..', 'package.json'), join(dir, 'package.json'));
   if (spawnSync('chmod', ['-R', 'a+rX', dir]).status !== 0) throw new Error(`cannot make ${dir} readable`);
-  return { root: dir, node: readableNode(dir), entry: join(dir, 'dist', 'ringfence.js'), remove: () => remove(dir) };
+  return {
+    root: dir,
+    node: readableNode(dir),
+    nodeFlags: nodeFlagsOf(ROOT),
+    entry: join(dir, 'dist', 'ringfence.js'),
+    remove: () => remove(dir),
+  };
+}
+
+/** Reads the flags of Node.js from the image's entrypoint. */
+export function nodeFlagsOf(checkout: string): readonly string[] {
+  const entrypoint = /^ENTRYPOINT (\[.*\])$/m.exec(readFileSync(join(checkout, 'Dockerfile'), 'utf8'))?.[1];
+  return (JSON.parse(entrypoint ?? '') as string[]).filter((word) => word.startsWith('--'));
 }
 
 /** Why a test of `commit` is skipped; false where this clone has it. */
@@ -61,7 +75,7 @@ export function buildRelease(commit: string): Dist {
   try {
     unpackRelease(commit, dir);
     execFileSync(process.execPath, ['scripts/build.mjs'], { cwd: dir });
-    return copyDist(join(dir, 'dist'));
+    return { ...copyDist(join(dir, 'dist')), nodeFlags: nodeFlagsOf(dir) };
   } finally {
     remove(dir);
   }

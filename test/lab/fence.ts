@@ -86,7 +86,7 @@ export async function startFence(host: Host, dist: Dist, config: unknown, option
       [
         ...['--pdeathsig', 'KILL', '--reuid', String(FENCE_UID), '--regid', String(FENCE_UID), '--clear-groups'],
         ...[`--inh-caps=${capabilities}`, `--ambient-caps=${capabilities}`, `--bounding-set=${capabilities}`],
-        ...[dist.node, dist.entry, 'run', '-c', configFile],
+        ...[dist.node, ...dist.nodeFlags, dist.entry, 'run', '-c', configFile],
       ],
       options.env === undefined ? {} : { env: options.env },
     );

@@ -134,7 +134,7 @@ export function installGateway(
     return node.spawn('setpriv', [
       ...asGatewayUser(tools),
       ...(asChart ? ['RELEASE_NAME=ringfence', 'POD_NAMESPACE=ringfence', `POD_NAME=gateway-${runs}`] : []),
-      ...[dist.node, '--max-semi-space-size=4', entry],
+      ...[dist.node, ...dist.nodeFlags, entry],
       ...['gateway', '-c', file, '--node', node.name, '--netns', netns, '--cni-results', results],
     ]);
   };

@@ -178,6 +178,5 @@ export function allFinished(...members: readonly Member[]): Promise<void> {
 /** The node binary and the entry that a fence was started with. */
 export function commandOf(pid: number): readonly [string, string] {
   const words = readFileSync(`/proc/${pid}/cmdline`, 'utf8').split('\0');
-  const at = words.findIndex((word) => word.endsWith('ringfence.js'));
-  return [words[at - 1] ?? '', words[at] ?? ''];
+  return [words[0] ?? '', words.find((word) => word.endsWith('ringfence.js')) ?? ''];
 }

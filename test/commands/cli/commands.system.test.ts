@@ -165,7 +165,8 @@ t.test('the launcher runs by itself, in the image and by npm start too', async (
   matches(t, execFileSync(DIST, ['version'], { encoding: 'utf8', timeout: 60_000 }), /^ringfence \d/);
   const image = readFileSync(join(root, 'Dockerfile'), 'utf8');
   const entry = /^ENTRYPOINT (\[.*\])$/m.exec(image)?.[1] ?? '[]';
-  t.strictSame(JSON.parse(entry), ['node', '--max-semi-space-size=4', '/opt/ringfence/dist/ringfence.js']);
+  const flags = ['--max-semi-space-size=4', '--v8-pool-size=1'];
+  t.strictSame(JSON.parse(entry), ['node', ...flags, '/opt/ringfence/dist/ringfence.js']);
   const { scripts } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as { scripts: { start: string } };
   t.equal(scripts.start, 'exec dist/ringfence.js demo');
 });
