@@ -51,7 +51,7 @@ export function copyDist(source: string = process.env['RINGFENCE_DIST'] ?? BUILT
 }
 
 /** Reads the flags of Node.js from the image's entrypoint. */
-export function nodeFlagsOf(checkout: string): readonly string[] {
+function nodeFlagsOf(checkout: string): readonly string[] {
   const entrypoint = /^ENTRYPOINT (\[.*\])$/m.exec(readFileSync(join(checkout, 'Dockerfile'), 'utf8'))?.[1];
   return (JSON.parse(entrypoint ?? '') as string[]).filter((word) => word.startsWith('--'));
 }

@@ -167,6 +167,10 @@ t.test('the launcher runs by itself, in the image and by npm start too', async (
   const entry = /^ENTRYPOINT (\[.*\])$/m.exec(image)?.[1] ?? '[]';
   const flags = ['--max-semi-space-size=4', '--v8-pool-size=1'];
   t.strictSame(JSON.parse(entry), ['node', ...flags, '/opt/ringfence/dist/ringfence.js']);
+  for (const unit of ['ringfence.service', 'ringfence-host.service']) {
+    const text = readFileSync(join(root, 'deploy/systemd', unit), 'utf8');
+    t.ok(text.includes(`"NODE_OPTIONS=${flags.join(' ')}"`), `${unit} has the image's flags`);
+  }
   const { scripts } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as { scripts: { start: string } };
   t.equal(scripts.start, 'exec dist/ringfence.js demo');
 });
