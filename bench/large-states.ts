@@ -11,7 +11,7 @@ import { type LabPod, startGateway } from '../test/lab/gateway.ts';
 import type { Host, Lab } from '../test/lab/lab.ts';
 import { makeTrips, openUdpArm, type Trips, udpSinkArgs } from './datagrams.ts';
 import { gossipPacket } from './payloads.ts';
-import { CORES, native, type Program, pin, sleep, start } from './processes.ts';
+import { CORES, native, type Program, park, sleep, start, unpark } from './processes.ts';
 import { type AddRow, figure, median, type Pace, type Section } from './section.ts';
 import { APP_UID, addSender, GOSSIP_PORT, guard, inLab, OTHER_PORT, startOtherProxy } from './stand.ts';
 
@@ -27,7 +27,7 @@ const EXCHANGES_PER_ROUND = 2;
 /** Each exchange begins this long after the one before it. */
 const EXCHANGE_EVERY_MS = 1_000;
 const WARM_EXCHANGES = 3;
-/** Lets the last proxy finish its inspection, because all of them share a core. */
+/** Lets a gateway finish its inspection before its turn ends. */
 const REST_MS = 500;
 
 export const LARGE_STATES: Section = {
@@ -35,7 +35,7 @@ export const LARGE_STATES: Section = {
   method: ({ rounds }) =>
     `A gateway has two rings. One exchanges a compressed push/pull of ${OWN.length} ingesters with ${TOKENS} tokens each, once a second. Quarantine removes ${FOREIGN.length} foreign
 ingesters from both the request and the response. The other ring is pinged 1,000 times a second. A ping that a slow one has kept from being sent counts with
-its wait. nginx forwards the same traffic unchanged, with one process for each ring. Each proxy runs on core 1, for ${rounds} rounds of ${EXCHANGES_PER_ROUND} exchanges.
+its wait. nginx forwards the same traffic unchanged, with one process for each ring. The proxies take turns on core 1, for ${rounds} rounds of ${EXCHANGES_PER_ROUND} exchanges.
 The slowest round trip is that of all rounds, and the other figures are medians.`,
   columns: ['gateway', RELEASED, 'nginx', `gateway ÷ ${RELEASED}`],
   async measure(addRow, pace) {
@@ -62,6 +62,8 @@ interface Arm {
   readonly peer: Program;
   /** The file with the last request that reached the app. Undefined if the proxy does not quarantine. */
   readonly quarantined?: string;
+  /** Undefined for nginx, which does nothing between its turns. */
+  readonly gatewayPid?: number;
 }
 
 type Round = Trips & { readonly exchangeMs: number };
@@ -119,7 +121,8 @@ function plainOf(request: Uint8Array, isEncrypted: boolean): Uint8Array {
   return opened.value.plain;
 }
 
-async function playRound(sender: Host, { pinged, peer }: Arm, exchanges: number): Promise<Round> {
+async function playRound(sender: Host, { pinged, peer, gatewayPid }: Arm, exchanges: number): Promise<Round> {
+  if (gatewayPid !== undefined) unpark(gatewayPid);
   const stay = exchanges * EXCHANGE_EVERY_MS;
   const pinging = makeTrips(sender, PACKET, [`ring=${pinged}`], { stay, turns: 1, isContinuous: true });
   const durations: number[] = [];
@@ -132,6 +135,7 @@ async function playRound(sender: Host, { pinged, peer }: Arm, exchanges: number)
   const trips = (await pinging)['ring'] as Trips;
   if (trips.lost > 0) throw new Error(`${trips.lost} pings to ${pinged} were lost`);
   await sleep(REST_MS);
+  if (gatewayPid !== undefined) park(gatewayPid);
   return { ...trips, exchangeMs: median(durations) };
 }
 
@@ -177,8 +181,9 @@ async function openGatewayArm(setup: Setup, build: Dist, number: number): Promis
   ]);
   for (const { name, stage } of ((await gateway.get('/api/v1/status')) as Status).fences)
     if (stage !== 'accept') await gateway.post('/api/v1/stage', { fence: name, stage: 'accept', force: true });
-  pin(gateway.process().pid, CORES.proxy);
-  return { pinged, peer, quarantined: received };
+  const gatewayPid = gateway.process().pid;
+  park(gatewayPid);
+  return { pinged, peer, quarantined: received, gatewayPid };
 }
 
 async function openNginxArm(setup: Setup): Promise<Arm> {

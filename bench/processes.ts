@@ -89,6 +89,20 @@ export function pin(pid: number, core: number | string): void {
   }
 }
 
+/**
+ * Moves a proxy off the measured core while another has its turn. Otherwise its garbage collection would count as that
+ * one's delay. It gets only the idle time of the other core.
+ */
+export function park(pid: number): void {
+  pin(pid, CORES.load);
+  execFileSync('chrt', ['--all-tasks', '--idle', '--pid', '0', String(pid)]);
+}
+
+export function unpark(pid: number): void {
+  execFileSync('chrt', ['--all-tasks', '--other', '--pid', '0', String(pid)]);
+  pin(pid, CORES.proxy);
+}
+
 /** Time that a proxy has run so far, ms: its threads, and the kernel's own thread for network work on its core. */
 export function proxyCpuMs(pid: number): number {
   return withChildren(pid).reduce((sum, one) => sum + processMs(one), 0) + processMs(softirqThread());
