@@ -67,7 +67,7 @@ USER 7946:7946
 # Fails the build if node or koffi cannot load on this architecture.
 RUN ringfence version && node -e "require('koffi')"
 EXPOSE 7946/tcp 7946/udp 9746/tcp
-# A fence mostly waits. By their defaults node keeps 32 MB for new objects, and the C library a heap for each of a dozen threads.
+# A fence mostly waits. By their defaults node keeps 32 MB for new objects, and the C library a heap for each thread.
 ENV NODE_ENV=production \
     MALLOC_ARENA_MAX=2
 HEALTHCHECK --interval=10s --timeout=3s --start-period=5s \

@@ -90,8 +90,8 @@ export function pin(pid: number, core: number | string): void {
 }
 
 /**
- * Moves a proxy off the measured core while another has its turn. Otherwise its garbage collection would count as that
- * one's delay. It gets only the idle time of the other core.
+ * Moves a proxy off the measured core while another has its turn. Otherwise its garbage collection would delay the proxy
+ * that is being measured. A parked proxy runs at idle priority on the load generator's core.
  */
 export function park(pid: number): void {
   pin(pid, CORES.load);

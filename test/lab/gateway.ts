@@ -114,7 +114,7 @@ export function installGateway(
   // Each run has an address of its own, as the next pod of a DaemonSet has.
   let runs = 0;
   let settings = {};
-  let { entry } = dist;
+  let version = dist;
   const admin = () => `127.0.0.${runs}:${ADMIN_PORT}`;
   const state = join(dir, 'state');
   mkdirSync(state);
@@ -134,7 +134,7 @@ export function installGateway(
     return node.spawn('setpriv', [
       ...asGatewayUser(tools),
       ...(asChart ? ['RELEASE_NAME=ringfence', 'POD_NAMESPACE=ringfence', `POD_NAME=gateway-${runs}`] : []),
-      ...[dist.node, ...dist.nodeFlags, entry],
+      ...[dist.node, ...version.nodeFlags, version.entry],
       ...['gateway', '-c', file, '--node', node.name, '--netns', netns, '--cni-results', results],
     ]);
   };
@@ -153,7 +153,7 @@ export function installGateway(
       started.push(launch());
     },
     use(build) {
-      entry = build.entry;
+      version = build;
     },
     removeRules: () => node.run(dist.node, [dist.entry, 'gateway', '--remove', '--netns', netns]),
     setSandboxes(pods) {
