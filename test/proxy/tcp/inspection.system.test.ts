@@ -477,20 +477,17 @@ t.test('a large encrypted message is scanned in slices, up to its last row', asy
     const timers = handTimers();
     let slices = 0;
     const set: typeof timers.set = (ms, fire) => {
-      if (ms === 0) slices++;
+      if (ms === 0 && made.rejections.length === 0) slices++;
       return timers.set(ms, fire);
     };
     const [request, answer] = direction === 'inbound' ? [harmful, Buffer.from('bye')] : [pushPull(['me']), harmful];
     const { fence } = await fenceTo(t, made, startRecorder(answerAtEnd([answer])), { direction, timers: { set } });
     const dialler = await dial(fence.port);
     await sendAll(dialler, [request]);
-    await until('the scan to pause', () => slices > 0);
-    if (stage === 'observe') await fence.idle();
-    t.strictSame(made.rejections, [], `${what}: the first turn does not reach the last row`);
-    for (let turn = 0; turn < slices; turn++) timers.pass(0);
+    await until('the scan to reach the last row', () => made.rejections.length > 0);
     await dialler.ended();
     matches(t, made.rejections, [{ reason: 'shield_bad_version' }], what);
-    t.ok(slices >= 4, `${what}: ${harmful.length} bytes took ${slices} more turns`);
+    t.ok(slices >= 4, `${what}: ${harmful.length} bytes took ${slices} turns before the last row`);
     if (stage === 'observe') continue;
     t.equal(direction === 'inbound' ? fence.dials() : dialler.received().length, 0, `${what}: the app gets nothing`);
   }
