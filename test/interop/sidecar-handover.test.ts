@@ -71,7 +71,9 @@ t.test("sidecars hand over to their apps' own label", { skip }, async (t) => {
   };
 
   for (const name of ['old-a', 'old-b', 'old-c']) await startPod(name, '');
-  oldest().fence.setStage('enforce', '--fleet', '--force');
+  const output = oldest().fence.setStage('enforce', '--fleet', '--force');
+  for (const { app, fence } of pods)
+    matches(t, await fence.get('/api/v1/adoption'), { fences: [{ stage: 'enforce' }] }, `${app.name} after ${output}`);
   const { change } = await handoverWhen(/"state":"available"/);
   const names = ['new-a', 'new-b', 'new-c'];
   for (const name of names) {

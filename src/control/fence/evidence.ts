@@ -133,8 +133,6 @@ export interface FenceEvidence extends AdoptionEvidence {
    * fence were at a higher stage.
    */
   noteRejection(rejection: RejectedFrameReport): void;
-  /** Invalidates the cached evidence. */
-  invalidate(): void;
   /**
    * Returns the members whose fences are queried: all that gossip or DNS lists. This includes members that appear to be
    * foreign, because they may turn out to be ours.

@@ -53,6 +53,7 @@ export interface FenceInspection {
   readonly queues: InspectionQueues | undefined;
   /** Schedules the inspection of the frames in `queues`. */
   inspect(): void;
+  catchUp(): void;
   rules(): PayloadRules;
   /** Counts of the frames that were forwarded without being read. Undefined while inspection is off. */
   skipped(): InspectionSkipped | undefined;
@@ -133,6 +134,7 @@ export function composeInspection(options: InspectionOptions): FenceInspection {
     },
     queues: inspected?.queues,
     inspect: () => options.scheduler.wake(),
+    catchUp: () => options.scheduler.catchUp(),
     rules: () => ({ keys: keys.bytes(), reseal, quarantine: quarantine.rules() }),
     skipped: () => inspected?.inspection.skipped(),
     gossip: inspected?.gossip,

@@ -92,6 +92,8 @@ export interface FenceState {
     peerWithFittingKey(): string | undefined;
     /** Counts of the frames that were forwarded without being read. Undefined while inspection is off. */
     skipped(): InspectionSkipped | undefined;
+    /** Inspects the queued frames of all fences of the process now, within a time limit. */
+    catchUp(): void;
   };
   readonly tls: Pick<FenceTls, 'notAfterMs' | 'problem'>;
   readonly adoption: {
@@ -144,6 +146,8 @@ export interface KernelPathState {
 export interface AdoptionEvidence {
   situation(): Situation;
   evidence(): readonly Evidence[];
+  /** Invalidates the cached evidence. */
+  invalidate(): void;
   /** Evaluates a change from the current stage to `to`. */
   step(to: Stage): Step;
   /** The peers that stopped sending our label and now send unlabelled frames, most recent first. */

@@ -26,6 +26,8 @@ const IDLE_FROM = 0.5;
  * inspection can save up, so that an idle period does not build up credit for a flood.
  */
 export const RUN_MS = 4;
+/** The maximum duration of `catchUp`. */
+export const CATCH_UP_RUN_MS = 50;
 /** The interval between runs while frames are queued. */
 const BUSY_INTERVAL_MS = 10;
 /**
@@ -141,6 +143,11 @@ export class InspectionScheduler {
     if (this.#budgets.size > 0) this.#schedule(BUSY_INTERVAL_MS);
   }
 
+  /** Inspects the queued frames now, even if the time allowance is used up. Later runs pay the time back. */
+  catchUp(): void {
+    this.#run(CATCH_UP_RUN_MS);
+  }
+
   #clocks() {
     return { nowMs: this.#host.now(), idleMs: this.#host.idleMs(), cpuMs: this.#host.cpuMs() };
   }
@@ -157,11 +164,11 @@ export class InspectionScheduler {
     });
   }
 
-  #run(): void {
+  #run(limitMs?: number): void {
     if (this.#budgets.size === 0) return;
     this.#earn();
     const startMs = this.#last.nowMs;
-    const endMs = startMs + this.#allowanceMs;
+    const endMs = startMs + (limitMs ?? this.#allowanceMs);
     let nowMs = startMs;
     /** The number of consecutive queues that are empty or out of budget. */
     let resting = 0;

@@ -120,6 +120,7 @@ async function changeRing(
     all.find((one) => one.fences.some(({ config }) => !config.isLabelShared && hexOf(config.label) === label));
   if (ring === undefined) return [];
   const answers = await (check ? ring.checkStage(wanted, fences) : ring.requestStage(wanted, fences));
+  if (!check) refreshMembers(answers.map(({ fence }) => fence));
   // The stage commands of a ring are numbered. A `--fleet` command starts with a dry run, and derives its own number
   // from `lastOrder` in the responses.
   const lastOrder = check ? ring.lastOrder() : undefined;
@@ -131,6 +132,15 @@ async function changeRing(
       ? { ...who, stage: answer.to, ...details, restart: restartNote(fence, answer.to) }
       : { ...who, stage: answer.from, error: answer.why, code: answer.code, final: answer.final, ...details };
   });
+}
+
+/**
+ * A `--fleet` command lists the members again after the change, so that none stays at the previous stage. Inspection
+ * can lag behind forwarding, and the list would then lack a member that has just joined.
+ */
+function refreshMembers(fences: readonly FenceState[]): void {
+  fences[0]?.inspection.catchUp();
+  for (const { adoption } of fences) adoption.evidence.invalidate();
 }
 
 /** Formats one obstacle to a stage change, in the form that all API responses use. */

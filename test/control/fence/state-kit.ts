@@ -116,6 +116,7 @@ export function fenceState(change: StateChange = {}): { readonly fence: FenceSta
       peerWithFittingKey: () => undefined,
       keys: { count: () => 0, problem: () => undefined },
       skipped: () => undefined,
+      catchUp() {},
     },
     tls: { notAfterMs: () => undefined, problem: () => undefined },
     adoption: {
@@ -162,6 +163,7 @@ export function fenceState(change: StateChange = {}): { readonly fence: FenceSta
       evidence: {
         situation: () => situation([]),
         evidence: () => [],
+        invalidate() {},
         step: (to) => ({ to, readiness: 'safe', against: [], againstTotal: 0, notes: [] }),
         labelRegressions: () => [],
         lastLabelLossMs: () => 0,

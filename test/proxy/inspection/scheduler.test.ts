@@ -1,6 +1,6 @@
 /** What inspection may take of the thread, and in which order, with a hand-wound clock. */
 import t from 'tap';
-import { BUSY_SHARE, InspectionScheduler, RUN_MS } from '../../../src/proxy/inspection/scheduler.ts';
+import { BUSY_SHARE, CATCH_UP_RUN_MS, InspectionScheduler, RUN_MS } from '../../../src/proxy/inspection/scheduler.ts';
 import { manualHost } from './kit.ts';
 
 /** A queue that never runs dry. */
@@ -246,5 +246,17 @@ t.test('a queue of small, slow frames does not keep the turn', async (t) => {
     other.frames.push(host.now());
     host.pass(1_000, false);
     t.ok((slowFramesBefore[i] ?? Number.POSITIVE_INFINITY) - before <= 1);
+  }
+});
+
+t.test('catching up ignores the allowance, but ends under a flood', async (t) => {
+  const host = manualHost();
+  const scheduler = new InspectionScheduler(host);
+  const quiet = queueOf(100, () => host.spend(1));
+  scheduler.add({ bytesPerSecond: 1e9, queues: [flood(20_000, () => host.spend(1)), quiet] });
+  for (const attempt of [1, 2]) {
+    quiet.frames.push(0, 0, 0);
+    scheduler.catchUp();
+    t.strictSame([quiet.frames, host.now()], [[], attempt * CATCH_UP_RUN_MS]);
   }
 });
