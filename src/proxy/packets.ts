@@ -22,10 +22,10 @@ import { encodeLabelHeader, peekPacketLabel, sameBytes } from '../core/protocol/
 import { LABEL_HEADER_BYTES } from '../core/protocol/limits.ts';
 import { MESSAGE_TYPE } from '../core/protocol/message-type.ts';
 import { isFencePing, type Message } from '../core/protocol/messages.ts';
-import { type DecodedPacket, decodePacketInSteps } from '../core/protocol/packet.ts';
+import { type DecodedPacket, decodePacketInSteps, peekMessageType } from '../core/protocol/packet.ts';
 import type { Transport } from '../core/protocol/stream-header.ts';
 import { finish, type Work } from '../core/protocol/work.ts';
-import { mayBeSealed, notePacketOfApp } from './app.ts';
+import { appSeals, mayBeSealed, notePacketOfApp } from './app.ts';
 import type { FenceContext } from './contract.ts';
 import {
   CachedPeer,
@@ -334,6 +334,7 @@ class Gate implements PacketGate, SeenFrame {
 const NOBODY = new CachedPeer('', 0);
 /** Probes and their responses. */
 const PROBES: ReadonlySet<Message['type']> = new Set(['ping', 'ackResp', 'nackResp']);
+const PROBE_CODES: ReadonlySet<number | undefined> = new Set([...PROBES].map((type) => MESSAGE_TYPE[type]));
 /** The messages that memberlist's failure detection needs: probes, their responses, and suspect and dead messages. */
 const VITAL: ReadonlySet<Message['type']> = new Set([...PROBES, 'suspect', 'dead']);
 const NOBODY_FOREIGN = createQuarantine(NO_QUARANTINE_RULES);
@@ -448,11 +449,19 @@ export class PacketPayload {
     return opened === undefined ? isFencePing(this.#memory, this.#at, this.#end) : isFencePing(opened.plain);
   }
 
-  /** Whether the packet carries broadcasts. A packet that cannot be decoded is assumed to carry some. */
+  /** Whether the app's packet carries broadcasts. A packet that cannot be decoded is assumed to carry some. */
   hasBroadcasts(): boolean {
-    if (this.#part === 'vital') return false;
+    if (this.#part === 'vital' || this.#isSingleProbe()) return false;
     const { messages, failures } = this.#walk();
     return failures.length > 0 || !messages.every(mayOvertakeBroadcasts);
+  }
+
+  /**
+   * In a quiet ring, nearly every packet is a single probe, and decoding it would delay the probe. The first byte of
+   * ciphertext can equal a probe's type, so the app must be known to send plaintext.
+   */
+  #isSingleProbe(): boolean {
+    return appSeals(this.#context) === false && PROBE_CODES.has(peekMessageType(this.#memory, this.#at, this.#end));
   }
 
   /**

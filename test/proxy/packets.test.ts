@@ -683,6 +683,14 @@ const PASSING = [
     read: true,
   },
   { name: 'what the app sends', direction: 'outbound', stage: 'enforce', packet: Buffer.alloc(180, 8), read: true },
+  {
+    name: "the app's ack, to a member whose address has not been checked",
+    direction: 'outbound',
+    stage: 'accept',
+    packet: ACK,
+    read: true,
+    asksMembers: true,
+  },
 ] as const;
 
 /** Frees what nobody holds. */
@@ -704,12 +712,13 @@ t.test('a passing packet allocates nothing', async (t) => {
   const BATCH = 64;
   /** The smallest object there is has 16 bytes. Measuring takes a few, and so does what inspection is told. */
   const LIMIT_BYTES = (PACKETS / 8) * 16;
-  for (const { name, direction, stage, packet, read } of PASSING) {
+  for (const { name, direction, stage, packet, read, ...rules } of PASSING) {
     const world = new World();
     world.snapshot = createSnapshot({ ...world.snapshot.settings, stage, wire: 'own', shield: true });
     world.admission = createAdmission({
       ...NO_ADMISSION_RULES,
       cidrs: [{ address: '10.0.0.0', prefix: 8, family: 'ipv4' }],
+      ...rules,
     });
     // Inspection is on, and full: that is how it is under load.
     const inspection = createInspectionWriter(createInspectionQueues(), () => world.nowMs);

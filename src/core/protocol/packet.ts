@@ -172,6 +172,15 @@ export function removeCrc(packet: Uint8Array): Parsed<Uint8Array> {
   return crc32(rest) === expected ? { ok: true, value: rest } : failed('crc_mismatch', 1);
 }
 
+/**
+ * Returns the type of a plaintext packet's outermost message, without verifying the checksum or allocating memory. The
+ * packet is the range from `at` to `end`. Undefined if it has no message.
+ */
+export function peekMessageType(bytes: Uint8Array, at: number, end: number): number | undefined {
+  const typeAt = bytes[at] === MESSAGE_TYPE.hasCrc ? at + CRC_HEADER_BYTES : at;
+  return typeAt < end ? bytes[typeAt] : undefined;
+}
+
 /** Returns the checksum that precedes `message`, as in memberlist net.go `rawSendMsgPacket` from protocol 5 on. */
 export function crcHeader(message: Uint8Array): Uint8Array {
   const header = new Uint8Array(CRC_HEADER_BYTES);
