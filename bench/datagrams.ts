@@ -16,12 +16,14 @@ const WARM_WAITS_MAX = 40;
 /** Round trips go one at a time: so many a second, so many through one proxy before the next, and so many such turns in a round. */
 const TRIPS = { rate: 1_000, stay: 250, turns: 4 } as const;
 const WARM_TURNS = 12;
+const TRIPS_PER_ROUND = TRIPS.stay * TRIPS.turns;
 
 export const DATAGRAMS: Section = {
   title: 'Datagrams',
   method: ({ rounds }) =>
     `Gossip of 200 B, set up and counted as the connections are. The app compares every datagram. A round trip goes to the app and back, ${TRIPS.rate} times a second;
-a round has ${TRIPS.stay * TRIPS.turns} of them for each proxy, and there are ${rounds} rounds. For round trips, lower is better.`,
+a round has ${TRIPS_PER_ROUND} of them for each proxy, and there are ${rounds} rounds, after ${TRIPS.stay * WARM_TURNS} round trips of warm-up. V8 is still compiling during these
+rounds, on the proxy's core, so the last row shows the next ${rounds} rounds. For round trips, lower is better.`,
   columns: ['fence', 'gateway', 'nginx', 'C', 'no proxy', 'fence ÷ nginx'],
   async measure(addRow, pace) {
     await inLab((lab) => measureRates(lab, addRow, pace));
@@ -92,8 +94,12 @@ async function measureTrips(lab: Lab, addRow: AddRow, pace: Pace): Promise<void>
     targets.push(`${proxy}=${listen}${strips ? '' : '/bare'}`);
   }
   await makeTrips(sender, packet, targets, { ...TRIPS, turns: WARM_TURNS });
-  const rounds: TripsByProxy[] = [];
-  for (let i = 0; i < pace.rounds; i++) rounds.push(await makeTrips(sender, packet, targets, TRIPS));
+  const measureRounds = async (): Promise<readonly TripsByProxy[]> => {
+    const results: TripsByProxy[] = [];
+    for (let i = 0; i < pace.rounds; i++) results.push(await makeTrips(sender, packet, targets, TRIPS));
+    return results;
+  };
+  const rounds = await measureRounds();
   const roundOf = (trips: TripsByProxy, percentile: 'p50' | 'p99'): Round =>
     Object.fromEntries(
       Object.entries(trips).map(([proxy, { n, lost, [percentile]: us }]) => {
@@ -104,6 +110,9 @@ async function measureTrips(lab: Lab, addRow: AddRow, pace: Pace): Promise<void>
   await addRow('UDP, round trip, median: µs', async () => cellsOf(rounds.map((trips) => roundOf(trips, 'p50'))));
   await addRow('UDP, round trip, 99th percentile: µs', async () =>
     cellsOf(rounds.map((trips) => roundOf(trips, 'p99'))),
+  );
+  await addRow('UDP, round trip, 99th percentile in the next rounds: µs', async () =>
+    cellsOf((await measureRounds()).map((trips) => roundOf(trips, 'p99'))),
   );
 }
 
