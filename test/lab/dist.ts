@@ -50,10 +50,14 @@ export function copyDist(source: string = process.env['RINGFENCE_DIST'] ?? BUILT
   };
 }
 
-/** Reads the flags of Node.js from the image's entrypoint. */
-function nodeFlagsOf(checkout: string): readonly string[] {
+/** Reads the image's entrypoint from the Dockerfile. */
+export function entrypointOf(checkout: string): readonly string[] {
   const entrypoint = /^ENTRYPOINT (\[.*\])$/m.exec(readFileSync(join(checkout, 'Dockerfile'), 'utf8'))?.[1];
-  return (JSON.parse(entrypoint ?? '') as string[]).filter((word) => word.startsWith('--'));
+  return JSON.parse(entrypoint ?? '') as string[];
+}
+
+function nodeFlagsOf(checkout: string): readonly string[] {
+  return entrypointOf(checkout).filter((word) => word.startsWith('--'));
 }
 
 /** Why a test of `commit` is skipped; false where this clone has it. */

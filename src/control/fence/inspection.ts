@@ -53,6 +53,7 @@ export interface FenceInspection {
   readonly queues: InspectionQueues | undefined;
   /** Schedules the inspection of the frames in `queues`. */
   inspect(): void;
+  /** Inspects the queued frames of all fences of the process now, within a time limit. */
   catchUp(): void;
   rules(): PayloadRules;
   /** Counts of the frames that were forwarded without being read. Undefined while inspection is off. */

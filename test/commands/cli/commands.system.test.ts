@@ -6,6 +6,7 @@ import { createServer } from 'node:http';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
+import { entrypointOf } from '../../lab/dist.ts';
 import { containing, matches } from '../../matches.ts';
 import { DIST, freePort, ringfence } from './fence-process.ts';
 
@@ -163,10 +164,8 @@ t.test('an admin API that is not there, or is none', async (t) => {
 
 t.test('the launcher runs by itself, in the image and by npm start too', async (t) => {
   matches(t, execFileSync(DIST, ['version'], { encoding: 'utf8', timeout: 60_000 }), /^ringfence \d/);
-  const image = readFileSync(join(root, 'Dockerfile'), 'utf8');
-  const entry = /^ENTRYPOINT (\[.*\])$/m.exec(image)?.[1] ?? '[]';
   const flags = ['--max-semi-space-size=4', '--v8-pool-size=1'];
-  t.strictSame(JSON.parse(entry), ['node', ...flags, '/opt/ringfence/dist/ringfence.js']);
+  t.strictSame(entrypointOf(root), ['node', ...flags, '/opt/ringfence/dist/ringfence.js']);
   for (const unit of ['ringfence.service', 'ringfence-host.service']) {
     const text = readFileSync(join(root, 'deploy/systemd', unit), 'utf8');
     t.ok(text.includes(`"NODE_OPTIONS=${flags.join(' ')}"`), `${unit} has the image's flags`);
