@@ -11,6 +11,7 @@ import type { ShieldReason } from '../core/policy/reason.ts';
 import { exploitInLargePacket, exploitInPacket, type MayReach } from '../core/policy/shield.ts';
 import { formatAddress } from '../core/protocol/address.ts';
 import {
+  hasCiphertextShape,
   type Keyring,
   looksEncrypted,
   namesFields,
@@ -25,7 +26,7 @@ import { isFencePing, type Message } from '../core/protocol/messages.ts';
 import { type DecodedPacket, decodePacketInSteps, peekMessageType } from '../core/protocol/packet.ts';
 import type { Transport } from '../core/protocol/stream-header.ts';
 import { finish, type Work } from '../core/protocol/work.ts';
-import { appSeals, mayBeSealed, notePacketOfApp } from './app.ts';
+import { mayBeSealed, notePacketOfApp } from './app.ts';
 import type { FenceContext } from './contract.ts';
 import {
   CachedPeer,
@@ -458,10 +459,11 @@ export class PacketPayload {
 
   /**
    * In a quiet ring, nearly every packet is a single probe, and decoding it would delay the probe. The first byte of
-   * ciphertext can equal a probe's type, so the app must be known to send plaintext.
+   * ciphertext can equal a probe's type, so a packet that could be ciphertext is always decoded.
    */
   #isSingleProbe(): boolean {
-    return appSeals(this.#context) === false && PROBE_CODES.has(peekMessageType(this.#memory, this.#at, this.#end));
+    if (hasCiphertextShape(this.#memory[this.#at], this.#end - this.#at)) return false;
+    return PROBE_CODES.has(peekMessageType(this.#memory, this.#at, this.#end));
   }
 
   /**

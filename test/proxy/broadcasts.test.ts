@@ -11,11 +11,13 @@ import { makeContext, PEER } from './harness.ts';
 const ACK = encodeMessage({ type: 'ackResp', SeqNo: 1, Payload: new Uint8Array(0) });
 const ALIVE = encodeMessage(alive('member'));
 
-/** The packet lies between two acks, as it can in a receive buffer. */
+/** The app has sent plaintext before. The packet lies between two acks, as it can in a receive buffer. */
 function hasBroadcasts(packet: Uint8Array) {
   const payload = new PacketPayload(makeContext().context, { direction: 'outbound', transport: 'native' });
   const memory = Buffer.concat([ACK, packet, ACK]);
-  payload.take(memory, ACK.length, ACK.length + packet.length, new CachedPeer(PEER.address, PEER.port));
+  const peer = new CachedPeer(PEER.address, PEER.port);
+  payload.take(memory, 0, ACK.length, peer);
+  payload.take(memory, ACK.length, ACK.length + packet.length, peer);
   return payload.hasBroadcasts();
 }
 

@@ -250,15 +250,17 @@ export const sealStream = atOnce(sealStreamInSteps);
  * number nor a node, and a ping encoded as a msgpack array. No member writes such pings.
  */
 export function looksEncrypted(packet: Uint8Array): boolean {
-  const [version] = packet;
-  if (version === 0) {
-    if (packet.length < OVERHEAD_BYTES + BLOCK_BYTES || (packet.length - OVERHEAD_BYTES) % BLOCK_BYTES !== 0)
-      return false;
-  } else if (version !== 1 || packet.length < OVERHEAD_BYTES) return false;
+  if (!hasCiphertextShape(packet[0], packet.length)) return false;
   if (!namesFields(packet)) return true;
   const message = decodeMessage(packet);
   if (!message.ok || (message.value.type !== 'ping' && message.value.type !== 'indirectPing')) return true;
   return message.value.SeqNo === 0 && message.value.Node === '';
+}
+
+/** Whether a payload's first byte is an encryption version, and its length is valid for that version. */
+export function hasCiphertextShape(firstByte: number | undefined, length: number): boolean {
+  if (firstByte === 0) return length >= OVERHEAD_BYTES + BLOCK_BYTES && (length - OVERHEAD_BYTES) % BLOCK_BYTES === 0;
+  return firstByte === 1 && length >= OVERHEAD_BYTES;
 }
 
 /** Whether the message, read as plaintext, is a msgpack map: a non-empty fixmap, a map16 or a map32. */
