@@ -34,8 +34,8 @@ export const LARGE_STATES: Section = {
   title: 'Pings beside a large state',
   method: ({ rounds }) =>
     `A gateway has two rings. One exchanges a compressed push/pull of ${OWN.length} ingesters with ${TOKENS} tokens each, once a second. Quarantine removes ${FOREIGN.length} foreign
-ingesters from both the request and the response. The other ring is pinged 1,000 times a second. A ping that a slow one has kept from being sent counts with
-its wait. nginx forwards the same traffic unchanged, with one process for each ring. The proxies take turns on core 1, for ${rounds} rounds of ${EXCHANGES_PER_ROUND} exchanges.
+ingesters from both the request and the response. The other ring is pinged 1,000 times a second. If a slow ping delays the next ones, the delay counts towards
+their round trips. nginx forwards the same traffic unchanged, with one process for each ring. The proxies take turns on core 1, for ${rounds} rounds of ${EXCHANGES_PER_ROUND} exchanges.
 The slowest round trip is that of all rounds, and the other figures are medians.`,
   columns: ['gateway', RELEASED, 'nginx', `gateway ÷ ${RELEASED}`],
   async measure(addRow, pace) {

@@ -96,7 +96,7 @@ t.test('the figures in the manual are those of the last benchmark, but for its s
     ],
     ['connections', /^\| TCP connections [^|]*\| ([\d,]+) \|/m, /^\| TCP, dskit packets[^|]*\| ([\d,]+) \|/m],
     ['dskit', /^\| one fence in a dskit [^|]*\| ([\d.]+)%/m, /^\| a dskit ring of 20, every [^|]*\| ([\d.]+)%/m],
-    ['large state', /the slowest takes ([\d.]+) ms/, /^\| not encrypted: the slowest [^|]*\| ([\d.]+) \|/m],
+    ['large state', /the slowest ping takes ([\d.]+) ms/, /^\| not encrypted: the slowest [^|]*\| ([\d.]+) \|/m],
     ['flood', /^\| one fence under a flood [^|]*\| ([\d.]+)%/m, /^\| a flood [^|]*\| \**([\d.]+)%/m],
     ['quiet fence', /^\| one fence in a quiet [^|]*\| ([\d.]+)%/m, /^\| a quiet serf ring [^|]*\| \**([\d.]+)%/m],
     ['quiet gateway', /^\| a gateway with 60 [^|]*\| ([\d.]+)%/m, /^\| a gateway of 60 [^|]*\| \**([\d.]+)%/m],
