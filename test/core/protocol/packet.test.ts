@@ -7,6 +7,7 @@ import {
   decodeCompound,
   decodePacket,
   encodeCompound,
+  peekMessageType,
   removeCrc,
 } from '../../../src/core/protocol/packet.ts';
 import { allocatingAtMost } from '../../fuzz/checks.ts';
@@ -110,4 +111,15 @@ t.test('compress layers that fail use up the bound on decompression too', async 
   const unknownAlgorithms = Array<Uint8Array>(100).fill(hex('0981a4416c676f07'));
   const { messages } = decodePacket(encodeCompound([...unknownAlgorithms, compressMessage(hex('08aa'), 0)]));
   t.equal(messages.length, 1, 'a layer that is not decompressed at all costs nothing');
+});
+
+t.test('the message type is read after the checksum, and only within the packet', async (t) => {
+  const typeOf = (text: string) => {
+    const memory = hex(`ff${text}ff`);
+    return peekMessageType(memory, 1, memory.length - 1);
+  };
+  t.equal(typeOf('0280'), 2, 'without a checksum');
+  t.equal(typeOf('0c112233440780'), 7, 'with a checksum');
+  t.equal(typeOf('0c11223344'), undefined, 'only a checksum');
+  t.equal(typeOf(''), undefined, 'an empty packet');
 });
