@@ -36,4 +36,4 @@ spec:
       # Different commits can have the same chart version.
       reconcileStrategy: Revision
   values:
-    image: { registry: registry.example, tag: 0.4.0 }
+    image: { registry: registry.example, tag: 0.5.0 }

@@ -24,7 +24,7 @@ const ROOT = join(import.meta.dirname, '..', '..');
 const BUILT = join(ROOT, 'dist');
 
 /** The commit of the last release. */
-export const RELEASED = '581d2bf7';
+export const RELEASED = 'a5cbae89';
 /** The last build of 0.1.0, for tests of what that release lacks. */
 export const RELEASE_0_1 = 'adc8b49';
 

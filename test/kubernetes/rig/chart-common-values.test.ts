@@ -195,6 +195,6 @@ t.test('the values of the GitOps examples', { skip }, async (t) => {
   const argo = specOf('argocd.yaml', 'Application').source.helm.valuesObject;
   t.strictSame(render(argo), render(argo), 'Argo CD renders the same objects each time');
   for (const values of [argo, specOf('flux.yaml', 'HelmRelease').values]) {
-    t.equal(daemonSetSpec(values).template.spec.containers[0].image, 'registry.example/ringfence:0.4.0');
+    t.equal(daemonSetSpec(values).template.spec.containers[0].image, 'registry.example/ringfence:0.5.0');
   }
 });

@@ -7,7 +7,7 @@ const EXAMPLES: Readonly<Record<string, string>> = {
   'check-config': 'ringfence check-config ringfence.yaml',
   schema: 'ringfence schema > ringfence.schema.json',
   inspect: 'ringfence inspect --port 7946 gossip.pcap',
-  inject: 'ringfence inject --image registry.example/ringfence:0.4.0 tempo.yaml > fenced.yaml',
+  inject: 'ringfence inject --image registry.example/ringfence:0.5.0 tempo.yaml > fenced.yaml',
   version: 'ringfence version',
   completion: 'source <(ringfence completion bash)',
   run: 'ringfence run -c ringfence.yaml',
