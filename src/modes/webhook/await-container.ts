@@ -21,7 +21,9 @@ const EVICTABLE_VOLUMES = ['metadata', 'annotations', 'cluster-autoscaler.kubern
 export interface AwaitContainerOptions {
   readonly image: string;
   /** The timeout of the pod's first start, as a duration. On a new node, the gateway can take minutes to start. */
-  readonly awaitTimeout: string;
+  readonly awaitTimeout?: string | undefined;
+  /** The pod waits for as long as this Service exists. Its form is NAME.NAMESPACE.svc. */
+  readonly awaitService?: string | undefined;
 }
 
 /** Returns a copy of the pod's manifest with the init container and its volume. */
@@ -68,7 +70,7 @@ function containerOf(spec: unknown, { image, awaitTimeout }: AwaitContainerOptio
     image,
     // The gateway uses the same image, so it is usually on the node, and the pod starts even if the registry is down.
     imagePullPolicy: 'IfNotPresent',
-    command: ['sh', '-c', awaitScript(awaitTimeout)],
+    command: ['sh', '-c', awaitScript(awaitTimeout || '10m')],
     volumeMounts: [{ name: VOLUME, mountPath: MOUNT_PATH }],
     // An init container's resources are not added to the app's, so the pod keeps its totals and its QoS class.
     resources: { requests: amounts('requests'), limits: amounts('limits') },

@@ -18,9 +18,16 @@ export function addWebhookCommand(program: Command, finish: (code: Promise<numbe
     )
     // The chart sets the environment variables, because the image of an earlier release would reject the flags.
     .addOption(
-      new Option('--await-timeout <duration>', "how long a pod's first start waits for the gateway")
-        .env('RINGFENCE_AWAIT_TIMEOUT')
-        .default('10m'),
+      new Option(
+        '--await-service <name>',
+        'pods wait for the gateway for as long as this Service exists, as NAME.NAMESPACE.svc',
+      ).env('RINGFENCE_AWAIT_SERVICE'),
+    )
+    .addOption(
+      new Option(
+        '--await-timeout <duration>',
+        'the longest that a pod waits for the gateway (default: no limit with --await-service, otherwise 10m)',
+      ).env('RINGFENCE_AWAIT_TIMEOUT'),
     )
     .addOption(
       new Option(

@@ -10,6 +10,7 @@ import { formatEndpoint } from '../../../core/protocol/address.ts';
 import { api as apiSchema } from '../../../inputs/config/pods-schema.ts';
 import { FileError } from '../../../inputs/config/secrets/watched-files.ts';
 import { parseDuration, parseEndpoint } from '../../../inputs/config/units.ts';
+import { isServiceName } from '../../../inputs/discovery/service-name.ts';
 import { type ApiSettings, createApi, settingsInPod } from '../../../inputs/kubernetes/api.ts';
 import { watchConfig } from '../../../modes/run/reload.ts';
 import { startWebhook, type Webhook, type WebhookOptions } from '../../../modes/webhook/webhook.ts';
@@ -26,7 +27,8 @@ export interface WebhookFlags extends SidecarFlags {
   readonly adminAddress: string;
   readonly apiServer?: string;
   readonly gatewayConfig?: string;
-  readonly awaitTimeout: string;
+  readonly awaitService?: string;
+  readonly awaitTimeout?: string;
   readonly imagePullSecrets?: string;
   readonly logLevel: LogOptions['level'];
   readonly logFormat: LogOptions['format'];
@@ -42,8 +44,10 @@ const DRAIN_MS = 5_000;
 export async function runWebhook({ logLevel, logFormat, ...flags }: WebhookFlags): Promise<number> {
   const { certFile, keyFile, listen, adminAddress, apiServer, gatewayConfig, imagePullSecrets, ...sidecar } = flags;
   // The timeout becomes part of a shell script.
-  if (parseDuration(flags.awaitTimeout) === undefined)
+  if (flags.awaitTimeout && parseDuration(flags.awaitTimeout) === undefined)
     throw new CliError(EXIT.usage, ['ringfence: --await-timeout must be a duration such as 90s or 10m']);
+  if (flags.awaitService && !isServiceName(flags.awaitService))
+    throw new CliError(EXIT.usage, ['ringfence: --await-service must have the form NAME.NAMESPACE.svc']);
   const options = {
     certFile,
     keyFile,
