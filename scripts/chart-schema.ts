@@ -1,5 +1,6 @@
 /** The schema of the chart's values, by which Helm refuses a mistake before anything is installed. */
 import * as z from 'zod';
+import { STAGES } from '../src/core/policy/stage.ts';
 import { RELOADABLE } from '../src/inputs/config/reload.ts';
 import { configJsonSchema } from '../src/inputs/config/schema.ts';
 import { DURATION_PATTERN } from '../src/inputs/config/units.ts';
@@ -21,7 +22,7 @@ const labels = z.record(z.string(), z.string());
 
 const WEBHOOK = z.strictObject({
   enabled: z.boolean(),
-  // The templates choose the default, which depends on the cluster.
+  // The templates choose the default, which depends on the Kubernetes version and on other values.
   awaitGateway: z.union([z.boolean(), z.literal('auto')]).nullish(),
   // It has no default, for the same reason as the values in WITHOUT_DEFAULTS.
   awaitTimeout: z.string().regex(DURATION_PATTERN).optional(),
@@ -175,11 +176,16 @@ function gatewaySyntax(): object {
 
 export function renderChartSchema(): string {
   const { properties, ...schema } = z.toJSONSchema(VALUES, { io: 'input' });
-  const config = configJsonSchema() as { properties: Record<'gateway' | 'log', { properties: object }> };
+  const config = configJsonSchema() as { properties: Record<'gateway' | 'log', { properties: Record<string, object> }> };
   const { gateway: settings, log } = config.properties;
+  const stage = {
+    description: 'The target stage of every ring. With manual, the chart configures no stage.',
+    type: 'string',
+    enum: [...STAGES, 'auto', 'manual'],
+  };
   const gateway = {
     ...settings,
-    properties: { enabled: { type: 'boolean' }, ...settings.properties },
+    properties: { enabled: { type: 'boolean' }, ...settings.properties, stage },
     ...gatewaySyntax(),
   };
   return `${JSON.stringify({ ...schema, properties: { gateway, log, ...properties } }, null, 2)}\n`;

@@ -1,12 +1,15 @@
 # Selects the member pods, names their rings, and configures their fences. It accepts every `gateway` setting in
 # docs/reference/settings.md, for example:
 #   gateway:
-#     stage: auto                                     # advance automatically (default: observe, until a GossipRing or `ringfence stage` changes it)
+#     stage: auto                                     # see below
 #     selector: app.kubernetes.io/part-of=memberlist  # only these pods (default: also known apps, and members that lack this pod label)
 #     cluster: "{app.kubernetes.io/instance}.{namespace}"
 #     namespaces: []                                  # all
 #     transparent: { whenDown: hold }                 # while a gateway is down, also allow members whose DSCP marks do not arrive
 #     rings: [{ ring: loki.logs, stage: observe }]
+# `stage` is the target of every ring. The default is auto, which advances each ring to enforce as soon as that is safe. If pods do not wait
+# for their fences, or if nodeSelector, affinity or tolerations exclude nodes, the default is accept, which does not cut off an unfenced member.
+# observe is a dry run. manual leaves each ring at its stage, until its GossipRing or `ringfence stage` changes it.
 # `enabled: false` installs no gateway, for clusters that allow only the webhook.
 gateway: { enabled: true }
 
@@ -16,9 +19,9 @@ webhook:
   enabled: false
   # Makes the app in a new member pod wait until the gateway has fenced the pod. It does not need `enabled`.
   # auto: if the pod's ring is above observe, or is configured to advance. true: at every stage. false: never.
-  # If this is unset, `helm install` chooses auto, `helm upgrade` changes nothing, and `helm template` chooses false.
+  # The default is auto. It is false before Kubernetes 1.28, and if rbac.create or serviceAccount.create is false.
   # awaitGateway: auto
-  # How long a pod's first start waits. Later starts, such as after a reboot, wait 60 s.
+  # Starts the app without a fence after this time. By default a pod waits as long as Ringfence is installed, or 10m if the values exclude nodes.
   # awaitTimeout: 10m
   # What happens while the webhook is down. Fail: pods that opted in are not created. Ignore: they start without a fence, and their ring may reject them.
   failurePolicy: Fail
@@ -68,7 +71,7 @@ resources:
   requests: { cpu: 200m, memory: 256Mi }
   limits: { memory: 1Gi }
 
-# A gateway must run on every node where members may run.
+# A gateway must run on every node where members may run. Excluding nodes changes the defaults of gateway.stage and webhook.awaitTimeout.
 nodeSelector: { kubernetes.io/os: linux }
 tolerations: [{ operator: Exists }]
 

@@ -1,7 +1,8 @@
 admin:
   address: '[::]:9746'
   writeToken: ${RINGFENCE_TOKEN:-}
-gateway: {}
+gateway:
+  stage: auto
 log:
   level: info
 stateFile: /var/lib/ringfence/state.json

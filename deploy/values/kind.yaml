@@ -4,6 +4,3 @@ image:
   tag: dev
   # You load the image into the nodes. If it is missing, fail instead of pulling a public image with this name.
   pullPolicy: Never
-# The image is on every node, so apps can wait for their fences.
-webhook:
-  awaitGateway: auto

@@ -101,7 +101,9 @@ while [ -e /run/ringfence-gate/closed ]; do sleep 1; done
 {{/* Ringfence's configuration file. Ringfence expands the variables from its environment. */}}
 {{- define "ringfence.config" -}}
 {{- $admin := dict "address" "[::]:9746" "writeToken" "${RINGFENCE_TOKEN:-}" }}
-{{- dict "gateway" (omit .Values.gateway "enabled") "log" .Values.log "admin" $admin "stateFile" "/var/lib/ringfence/state.json" | toYaml }}
+{{- $gateway := omit .Values.gateway "enabled" "stage" }}
+{{- with include "ringfence.stage" . }}{{ $_ := set $gateway "stage" . }}{{ end }}
+{{- dict "gateway" $gateway "log" .Values.log "admin" $admin "stateFile" "/var/lib/ringfence/state.json" | toYaml }}
 {{- end }}
 
 {{/* global.imageRegistry is ignored on purpose: it would change the image of existing installations below a parent chart that sets it. */}}

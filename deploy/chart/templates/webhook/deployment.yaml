@@ -13,6 +13,9 @@
   {{- /* The image may have been built for only one architecture. */}}
   {{- $nodeSelector = merge (dict) (default dict $nodeSelector) (pick (default dict .Values.nodeSelector) "kubernetes.io/arch") }}
 {{- end }}
+{{- $awaitTimeout := $webhook.awaitTimeout }}
+{{- /* On a node that never gets a gateway, a pod would wait for ever. */}}
+{{- if include "ringfence.node-restriction" . }}{{ $awaitTimeout = $awaitTimeout | default "10m" }}{{ end }}
 {{- /* The pull secrets that a pod must list in order to wait. */}}
 {{- $pullSecrets := list }}
 {{- if or $isAuto (ge (regexFind "[0-9]+" .Capabilities.KubeVersion.Minor | int) 35) }}
@@ -82,8 +85,12 @@ spec:
             - --gateway-config=/run/ringfence/gateway/ringfence.yaml
             {{- end }}
           env:
-            # These are not flags, because a pinned image of an earlier release would reject them.
-            - { name: RINGFENCE_AWAIT_TIMEOUT, value: {{ $webhook.awaitTimeout | default "10m" | quote }} }
+            {{- if ne $awaitGateway "false" }}
+            - { name: RINGFENCE_AWAIT_SERVICE, value: "{{ include "ringfence.name" . }}-await.{{ .Release.Namespace }}.svc" }
+            {{- end }}
+            {{- with $awaitTimeout }}
+            - { name: RINGFENCE_AWAIT_TIMEOUT, value: {{ quote . }} }
+            {{- end }}
             {{- with $pullSecrets }}
             - { name: RINGFENCE_IMAGE_PULL_SECRETS, value: {{ join "," . | quote }} }
             {{- end }}
