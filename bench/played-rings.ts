@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { ringTagOf } from '../src/core/protocol/ring-tag.ts';
 import { buildDskitPod } from '../test/interop/build.ts';
-import { buildRelease, copyDist, type Dist, RELEASE_0_1 } from '../test/lab/dist.ts';
+import { buildRelease, copyDist, type Dist, RELEASED } from '../test/lab/dist.ts';
 import { startFence } from '../test/lab/fence.ts';
 import type { Lab } from '../test/lab/lab.ts';
 import { ipBatch } from '../test/lab/netns.ts';
@@ -39,7 +39,7 @@ const RINGS = {
 type Name = keyof typeof RINGS;
 
 const ROWS: readonly { readonly title: string; readonly ring: Name; readonly against?: Name }[] = [
-  { title: `the release ${RELEASE_0_1} in a quiet serf ring of 20`, ring: 'released' },
+  { title: `the release ${RELEASED} in a quiet serf ring of 20`, ring: 'released' },
   { title: 'a quiet serf ring of 20', ring: 'serf', against: 'released' },
   { title: 'a quiet serf ring of 1,000', ring: 'largeSerf', against: 'serf' },
   { title: 'a played dskit ring of 20', ring: 'dskit' },
@@ -55,7 +55,7 @@ All rings are measured over the same ${windowMs / 1_000} s, after ${(2 * settleM
   columns: ['the fence', 'its member', 'fence ÷ the row above', "the fence's memory", 'own packets a second'],
   measure: (addRow, { settleMs, windowMs }) =>
     inLab(async (lab) => {
-      const dists = { today: copyDist(), released: buildRelease(RELEASE_0_1), none: undefined };
+      const dists = { today: copyDist(), released: buildRelease(RELEASED), none: undefined };
       for (const { remove } of [dists.today, dists.released]) process.once('exit', remove);
       const started = [];
       for (const [name, ring] of Object.entries(RINGS))

@@ -25,8 +25,6 @@ const BUILT = join(ROOT, 'dist');
 
 /** The commit of the last release. */
 export const RELEASED = 'a5cbae89';
-/** The last build of 0.1.0, for tests of what that release lacks. */
-export const RELEASE_0_1 = 'adc8b49';
 
 /** Copies `source` (dist/, or RINGFENCE_DIST) and koffi; throws when there is no build. */
 export function copyDist(source: string = process.env['RINGFENCE_DIST'] ?? BUILT): Dist {

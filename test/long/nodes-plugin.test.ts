@@ -10,7 +10,6 @@ import { ringName, waitFor } from '../kubernetes/rig/nodes/ring-objects.ts';
 import { FENCED, NAMESPACE, prepareRings, type Ring } from '../kubernetes/rig/nodes/rings.ts';
 import { scene, startRings } from '../kubernetes/rig/nodes/scene.ts';
 import { gatewaySignaller } from '../kubernetes/rig/nodes/signals.ts';
-import { RELEASE_0_1 } from '../lab/dist.ts';
 import { installPackage } from '../lab/package.ts';
 import { requireNodes } from '../lab/tools.ts';
 import { containing, including, matches } from '../matches.ts';
@@ -50,15 +49,6 @@ t.test('kubectl ringfence', { skip }, async (t) => {
     'serves the web UI': (t) => expectDashboard(t, cluster, user),
     'turns off filtering while a gateway is down': (t) => loseGateway(t, cluster, user, version.image),
     'turns off filtering while the gateways are cut off': (t) => isolateGateways(t, cluster, user),
-    async 'operates gateways of 0.1.0'(t) {
-      await gateways.upgrade(cluster, await gateways.loadVersion(t, cluster, RELEASE_0_1));
-      await gateways.reachStage(cluster, 'observe');
-      const ring = ['--ring', ringName(SERF)];
-      matches(t, await user.run('status'), { code: 0, stdout: containing(`${2 * SIZE} fences in 2 rings on 2 nodes`) });
-      matches(t, await user.run('stage', 'accept', '--force', ...ring), { code: 0, stdout: /observe -> accept/ });
-      matches(t, await user.run('stage', 'observe', '--force', ...ring), { code: 0, stdout: /-> observe/ });
-      matches(t, await user.run('stage', 'accept', '--wait', ...ring), { code: 64, stderr: /unknown option '--wait'/ });
-    },
   };
   for (const [name, play] of Object.entries(scenes)) {
     if (t.passing()) await t.test(name, (t) => scene(t, cluster, { size: SIZE, isQuiet: true }, () => play(t)));

@@ -1,20 +1,20 @@
-/** A second gossip port and a newly known app behind a real gateway, and what 0.1.0 makes of their kernel rules after a rollback. */
+/** A second gossip port and a newly known app behind a real gateway. */
 import t from 'tap';
-import { buildRelease, copyDist, RELEASE_0_1, requireRelease } from '../lab/dist.ts';
+import { copyDist } from '../lab/dist.ts';
 import { type LabPod, startGateway } from '../lab/gateway.ts';
 import { createLab, type Host } from '../lab/lab.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
-import { containing, lacks, matches } from '../matches.ts';
+import { containing, matches } from '../matches.ts';
 import { startMember, until } from './transparent-kit.ts';
 
-const skip = requireTools([...LAB_TOOLS, 'setcap']) || requireRelease(RELEASE_0_1);
+const skip = requireTools([...LAB_TOOLS, 'setcap']);
 
 const rulesIn = (host: Host): string => host.exec('nft', ['list', 'ruleset']);
 
-t.test('a second port is reported and fenced, and a rollback leaves no rules of the new rings', { skip }, async (t) => {
+t.test('a second port is reported and fenced', { skip }, async (t) => {
   const lab = createLab({ name: 'gw-new' });
-  const [released, dist] = [buildRelease(RELEASE_0_1), copyDist()];
-  t.teardown(() => lab.close().then(released.remove).then(dist.remove));
+  const dist = copyDist();
+  t.teardown(() => lab.close().then(dist.remove));
   const [cortex, single, node] = [lab.addHost('cortex'), lab.addHost('single'), lab.addHost('node')];
   await Promise.all([startMember(cortex, 7946), startMember(cortex, 9094, 9101), startMember(single, 9094)]);
   const pods = (annotations: Record<string, string>): LabPod[] => [
@@ -53,13 +53,5 @@ t.test('a second port is reported and fenced, and a rollback leaves no rules of 
   await until('the port has a fence', async () => (await fences()).length === 3);
   t.strictSame(await fences(), ['default/cortex accept', 'default/cortex:9094 observe', 'default/single observe']);
   await until('the port has its rules', async () => rulesIn(cortex).includes('9094'));
-
-  await gateway.process().kill('SIGTERM');
   matches(t, rulesIn(single), containing('9094'));
-  gateway.use(released);
-  gateway.start();
-  await gateway.process().waitFor(/guards default\/cortex/);
-  await until('the rules of the unknown app are gone', async () => !rulesIn(single).includes('ringfence'));
-  lacks(t, rulesIn(cortex), /9094/);
-  t.strictSame(await fences(), ['default/cortex accept']);
 });

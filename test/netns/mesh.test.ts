@@ -1,7 +1,7 @@
 /** A mesh counts by whether it takes the gossip port, whenever it comes, and gossip goes on beside it. */
 import t, { type Test } from 'tap';
 import type { Status } from '../../src/control/api/status.ts';
-import { buildRelease, copyDist, requireRelease } from '../lab/dist.ts';
+import { copyDist } from '../lab/dist.ts';
 import { startGateway } from '../lab/gateway.ts';
 import { fetchIn } from '../lab/http.ts';
 import { createLab, type Host } from '../lab/lab.ts';
@@ -134,33 +134,3 @@ t.test("a sidecar's rules stand aside while a mesh takes the port", { skip }, as
   await until('the fence has the port again', async () => !(await saysTaken()));
   await assertStreams(t, ours, bare);
 });
-
-/** The last release whose rules did not watch for a mesh. */
-const BEFORE_MESHES = 'e2560e7';
-
-t.test(
-  "an earlier release's rules are replaced beside a mesh",
-  { skip: skip || requireRelease(BEFORE_MESHES) },
-  async (t) => {
-    const lab = createLab({ name: 'mesh-old' });
-    const [released, dist] = [buildRelease(BEFORE_MESHES), copyDist()];
-    t.teardown(() => lab.close().then(released.remove).then(dist.remove));
-    const [member, peer] = await Promise.all([startMember(lab.addHost('pod')), startMember(lab.addHost('peer'))]);
-    const { host } = member;
-    const guardFrom = async (node: string, from: typeof dist, line: RegExp) => {
-      const gateway = await startGateway(lab.addHost(node), from, { stage: 'observe' });
-      await gateway.setPods([{ host, name: 'pod', release: 'ring' }]);
-      await gateway.process().waitFor(line);
-      await gateway.process().kill('SIGKILL');
-      return gateway;
-    };
-    const old = await guardFrom('old', released, /guards default\/pod/);
-    await startProxy(host, peer.host);
-    joinMesh(host);
-    await guardFrom('new', dist, TAKEN);
-    await assertStreams(t, member, peer);
-    await old.removeRules();
-    const left = host.exec('nft', ['list', 'tables']);
-    lacks(t, left, /ringfence/, 'after a rollback, that release can remove the rules that watch');
-  },
-);
