@@ -590,15 +590,6 @@ groups:
           summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: The ring's fences are more than one stage apart, so they drop each other's gossip."
           description: Run `ringfence status` for the details. Remove the stage annotations from the ring's pods, or turn off filtering with `ringfence stage observe --fleet --force`.
           runbook_url: docs/oncall/findings.md#ringfencestagesapart
-      - alert: RingfenceProtectionReduced
-        expr: max by (cluster, ring, code) (ringfence_finding{code=~"protection_reduced"})
-        for: 5m
-        labels:
-          severity: warning
-        annotations:
-          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: The ring has `stage: auto`. Ringfence lowered it to accept, because a member without a fence was cut off."
-          description: Run `ringfence status` for the details. Give every member a fence. The ring then advances automatically.
-          runbook_url: docs/oncall/findings.md#ringfenceprotectionreduced
       - alert: RingfenceGatewayPending
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"gateway_pending"})
         for: 15m

@@ -16,11 +16,10 @@ export function judgeStages(ring: SimulatedRing, wasAtObserve: boolean): readonl
 }
 
 /**
- * Whether a member is cut off, and `auto` may not return the ring to `accept` because a pod's annotation keeps its fence higher
- * (docs/design/diagnosis.md#automatic-return-to-accept). Someone must then run the command that the status gives.
+ * Whether a member is cut off because its app started without a fence. While its gateway is down, someone must run the command that the status gives.
  */
-export function needsManualStepBack({ model }: SimulatedRing, { status }: Sight): boolean {
-  return status?.verdict === 'CutOff' && isBelow('accept', model.podAnnotation ?? 'accept');
+export function needsLowerStage({ status }: Sight): boolean {
+  return status?.verdict === 'CutOff';
 }
 
 /**

@@ -8,7 +8,7 @@ import { type Circumstances, falseAlarmsIn, has, isSpoilt, judge, readyOf, remed
 import { AllowanceWatch } from './allowance-watch.ts';
 import { Cluster } from './cluster.ts';
 import { HarmWatch } from './harm-watch.ts';
-import { judgeStages, keepsOutObservingMember, needsManualStepBack } from './judge.ts';
+import { judgeStages, keepsOutObservingMember, needsLowerStage } from './judge.ts';
 import { type LogLine, World } from './model/world.ts';
 import { perform } from './operations.ts';
 import { ReportWatch } from './report-watch.ts';
@@ -175,7 +175,7 @@ class RoundPlayer {
       const steadyMs = judgement.isWhole ? STEADY_MS : STEADY_BROKEN_MS;
       if (faults.length === 0 && world.nowMs - steady.sinceMs >= steadyMs) return [];
       if (keepsOutObservingMember(ring, sight)) await this.#raiseObservingFence(ring, followed);
-      else if (judgement.needsRemedy || (lacksGateway && needsManualStepBack(ring, sight)))
+      else if (judgement.needsRemedy || (lacksGateway && needsLowerStage(sight)))
         await this.#followRemedy(ring, followed);
     }
     const says = `its status says: ${readyOf(ring.status())?.message}`;

@@ -611,7 +611,7 @@ spec:
                     - enforce
                 wentBack:
                   type: object
-                  description: Set if the ring was automatically lowered to accept because of members without a fence. Lists those members. Cleared when the ring reaches enforce.
+                  description: "Deprecated: no longer set, because Ringfence never lowers a stage by itself."
                   required:
                     - members
                   properties:

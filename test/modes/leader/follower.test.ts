@@ -209,7 +209,6 @@ t.test('a report lists the members outside the allowlist, and the stages of fenc
       outsiders: ['10.9.0.1'],
       outsideMembers: ['10.9.0.1'],
       otherStages: ['label'],
-      canGoBack: false,
       next: { to: 'label' },
     },
   ]);

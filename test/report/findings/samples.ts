@@ -107,7 +107,6 @@ const SAMPLES: { readonly [Code in FindingCode]: readonly FactsOf<Code>[] } = {
   kernel_unsupported: [{ nodes: ['node-1'], why: DETAIL }],
   held_down: [{ id: ring, stage: 'observe', next: 'accept' }],
   stages_apart: [['observe', 'enforce']],
-  protection_reduced: [false, true].map((areAllFenced) => ({ members: 'vm-1', areAllFenced })),
   gateway_pending: [DETAIL],
   webhook_unreachable: ['failed to call webhook: context deadline exceeded'],
   values_refused: [DETAIL],

@@ -92,27 +92,26 @@ t.test('the GossipRing identifies the pods that run now', async (t) => {
   t.strictNotSame(rounds[0]?.written, rounds[1]?.written);
 });
 
-t.test('after auto has stepped back, the GossipRing drops its advice once that is no longer needed', async (t) => {
-  const said = { cutOff: '', whole: '', fenced: '' };
-  await play('way back', async (world, ring) => {
-    const readyMessage = () => ring.status()?.conditions[0]?.message ?? '';
+t.test('a member without a fence does not lower its ring, and rejoins when its gateway runs', async (t) => {
+  const stages = new Set<unknown>();
+  const said = { cutOff: '', fenced: '' };
+  await play('no way back', async (world, ring) => {
     const gateway = world.gateway('2');
     await gateway.deletePod();
     gateway.createPod();
     await ring.replace([1]);
-    for (let seconds = 0; seconds < 120 && gapsIn(ring.look().fenced, 0).length > 0; seconds++) {
-      said.cutOff = readyMessage();
+    for (let seconds = 0; seconds < 180; seconds++) {
+      stages.add(ring.status()?.stage);
       await world.sleep(SECOND_MS);
     }
-    await world.sleep(3 * SECOND_MS);
-    said.whole = readyMessage();
+    said.cutOff = ring.status()?.conditions[0]?.message ?? '';
     await gateway.startContainer();
-    await world.sleep(10 * SECOND_MS);
-    said.fenced = readyMessage();
+    await world.sleep(60 * SECOND_MS);
+    said.fenced = ring.status()?.verdict ?? '';
+    t.strictSame(gapsIn(ring.look().fenced, 0), []);
   });
-  matches(t, said.cutOff, /is cut off.* restart the app/);
-  matches(t, said.whole, /^Protection is reduced.* Give every member a fence/);
-  matches(t, said.fenced, /^Protection is reduced.* Every member has a fence again/);
+  t.strictSame([...stages], ['enforce']);
+  matches(t, said, { cutOff: /is cut off/, fenced: 'Isolated' });
 });
 
 t.test('gateways that have lost the API server do not call the ring healthy, also after a restart', async (t) => {
