@@ -343,7 +343,7 @@ spec:
                         description: "The state of the node's gateway: Running, Missing, Unschedulable, NotReady or Unresponsive."
                       stuck:
                         type: string
-                        description: Set if the init container cannot run. The value is the kubelet's reason, such as ImagePullBackOff.
+                        description: Set if the init container cannot run. The value is WrongArchitecture, or the kubelet's reason, such as ImagePullBackOff.
                 foreign:
                   type: integer
                   description: The number of live members from other rings.

@@ -269,7 +269,13 @@ function addOnline(program: Command, finish: Finish): void {
     .command('await')
     .description('wait until the fences forward traffic, so that the app can start')
     .option('--admin <url>', 'admin API of the fence', DEFAULT_ADMIN)
-    .option('--timeout <duration>', 'time out after this duration', '2m')
+    .option('--timeout <duration>', 'time out after this duration (default: 2m, or no limit with --service)')
+    .addOption(
+      new Option(
+        '--service <name>',
+        "in a pod, wait only for as long as the cluster's DNS has this Service, given as NAME.NAMESPACE.svc",
+      ).env('RINGFENCE_AWAIT_SERVICE'),
+    )
     .action(async (flags: AwaitFlags) => finish((await import('./await.ts')).awaitFences(flags)));
   online('stage')
     .description('change the stage of a running fence: observe, accept, label or enforce')

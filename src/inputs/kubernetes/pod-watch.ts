@@ -21,9 +21,9 @@ export function createPodWatch({ selector, namespaces, ...options }: PodWatchOpt
 }
 
 /** Watches all pods of one node, whatever their Kubernetes labels. The API server has an index for this query. */
-export function createNodePodWatch(node: string, namespaces: readonly string[], options: WatchOptions): PodWatch {
+export function createNodePodWatch(node: string, options: WatchOptions): PodWatch {
   const query = { fieldSelector: `spec.nodeName=${node}` };
-  const collections = podPaths(namespaces).map((path) => ({ path, query, read: readKeptPod }));
+  const collections = podPaths([]).map((path) => ({ path, query, read: readKeptPod }));
   const { objects, ...watch } = createWatch(collections, options);
   return { ...watch, pods: objects };
 }

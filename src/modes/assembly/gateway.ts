@@ -221,13 +221,14 @@ export class GatewayAssembly {
       installation &&
       new PodReleaser({
         node: nodeName,
+        namespace: installation.namespace,
         clock,
         log,
         cluster,
         gateway,
         namespaces,
         addresses,
-        nodePods: createNodePodWatch(nodeName, settings.namespaces, {
+        nodePods: createNodePodWatch(nodeName, {
           api,
           clock,
           onChange() {},

@@ -11,11 +11,12 @@ import { isSelected } from './selection.ts';
 /** The chart does not register the webhook for these namespaces, so that the cluster can start without Ringfence. */
 const EXEMPT_NAMESPACES = ['kube-system', 'kube-node-lease'];
 
-export type WaitObstacle = 'namespace' | 'memory' | 'pull_secrets';
+export type WaitObstacle = 'namespace' | 'platform' | 'memory' | 'pull_secrets';
 
 /** Returns why the pod must not get the init container. `pullSecrets` are those that Ringfence's image needs. */
 export function waitObstacleOf(pod: Pod, pullSecrets: readonly string[]): WaitObstacle | undefined {
   if (EXEMPT_NAMESPACES.includes(pod.namespace)) return 'namespace';
+  if (pod.needsNodeWithoutGateway) return 'platform';
   if (pod.hasLowMemoryLimit) return 'memory';
   return pullSecrets.every((name) => pod.pullSecrets?.includes(name)) ? undefined : 'pull_secrets';
 }

@@ -19,11 +19,13 @@ const TICK_MS = 500;
 
 export interface PodReleaserOptions {
   readonly node: string;
+  /** The namespace of this installation. */
+  readonly namespace: string;
   readonly clock: Clock;
   readonly log: Pick<Log, 'info' | 'warn'>;
   readonly cluster: Pick<ClusterWatch, 'snapshot' | 'isCurrent'>;
-  readonly gateway: Pick<Gateway, 'progress'>;
-  /** All pods of this node. A pod keeps its init container even if no selector matches it any more. */
+  readonly gateway: Pick<Gateway, 'progress' | 'isRetired'>;
+  /** All pods of this node. A pod keeps its init container even if it or its namespace is no longer selected. */
   readonly nodePods: Pick<PodWatch, 'pods' | 'start' | 'stop'>;
   readonly namespaces: Pick<NetworkNamespaces, 'find'>;
   readonly addresses: Pick<NodeAddresses, 'ownersOf'>;
@@ -82,7 +84,7 @@ export class PodReleaser {
 
   /** Returns the pods to release whose network namespaces are known, keyed by UID. */
   #wantedReleases(): ReadonlyMap<string, Release & { readonly file: string }> {
-    const { node, cluster, gateway, nodePods, namespaces } = this.#options;
+    const { node, namespace, cluster, gateway, nodePods, namespaces } = this.#options;
     const wanted = new Map<string, Release & { readonly file: string }>();
     const progress = gateway.progress();
     const localPods = [...progress.map(({ pod }) => pod), ...nodePods.pods()];
@@ -92,7 +94,17 @@ export class PodReleaser {
     const snapshot = cluster.snapshot();
     if (snapshot === undefined) return wanted;
     const settings = this.#options.settings();
-    const facts = { node, settings, snapshot, isClusterCurrent, progress, nodePods: nodePods.pods() };
+    const isRetired = gateway.isRetired();
+    const facts = {
+      node,
+      namespace,
+      isRetired,
+      settings,
+      snapshot,
+      isClusterCurrent,
+      progress,
+      nodePods: nodePods.pods(),
+    };
     for (const release of decideReleases(facts)) {
       const file = release.file ?? namespaces.find(release.pod.addresses);
       if (file !== undefined) wanted.set(release.pod.uid, { ...release, file });
@@ -128,7 +140,11 @@ export class PodReleaser {
   async #mayBeOtherPod(pod: Pod, file: string): Promise<boolean> {
     const { gateway, nodePods, addresses } = this.#options;
     const progress = gateway.progress();
-    if (progress.some((other) => other.pod.uid !== pod.uid && other.file === file && other.state === 'opening'))
+    // A retired gateway no longer updates its progress.
+    if (
+      !gateway.isRetired() &&
+      progress.some((other) => other.pod.uid !== pod.uid && other.file === file && other.state === 'opening')
+    )
       return true;
     const localPods = [...progress.map((one) => one.pod), ...nodePods.pods()];
     return hasStaleAddress(pod, addresses, (uid) => localPods.find((one) => one.uid === uid));

@@ -30,11 +30,15 @@ export interface FenceProgress {
 
 export interface ReleaseFacts {
   readonly node: string;
-  readonly settings: Pick<GatewayFile, 'selector'>;
+  /** The namespace of this installation. */
+  readonly namespace: string;
+  /** Whether the gateway has removed its fences for good, as it does before an uninstall. */
+  readonly isRetired: boolean;
+  readonly settings: Pick<GatewayFile, 'selector' | 'namespaces'>;
   readonly snapshot: Pick<ClusterSnapshot, 'pods' | 'otherGateways'>;
   readonly isClusterCurrent: boolean;
   readonly progress: readonly FenceProgress[];
-  /** All pods of this node. This watch may be ahead of `snapshot`, or behind it. */
+  /** All pods of this node, in all namespaces. This watch may be ahead of `snapshot`, or behind it. */
   readonly nodePods: readonly Pod[];
 }
 
@@ -44,6 +48,11 @@ export interface Release extends Omit<FenceProgress, 'state'> {
 }
 
 export function decideReleases(facts: ReleaseFacts): readonly Release[] {
+  if (facts.isRetired) {
+    const why = 'waits for a gateway that has retired';
+    const waiting = facts.nodePods.filter((pod) => mayRelease(pod, facts) && waitsForUs(pod, facts));
+    return waiting.map((pod) => ({ pod, file: undefined, why, delayMs: SKIPPED_DELAY_MS }));
+  }
   const unfenced = facts.progress.filter(({ state }) => state === 'none' || state === 'failing');
   const ofPlanned = unfenced
     .filter(({ pod }) => mayRelease(pod, facts))
@@ -68,17 +77,31 @@ function mayRelease(pod: Pod, { isClusterCurrent }: ReleaseFacts): boolean {
   return pod.fenceWait !== undefined || !isClusterCurrent;
 }
 
+/** A pod that waits for another installation is left to that one. If it is gone, the pod stops waiting by itself. */
+function waitsForUs(pod: Pod, facts: ReleaseFacts): boolean {
+  return pod.awaitedNamespace === undefined
+    ? isInWatchedNamespace(pod, facts)
+    : pod.awaitedNamespace === facts.namespace;
+}
+
+function isInWatchedNamespace(pod: Pod, { settings: { namespaces } }: ReleaseFacts): boolean {
+  return namespaces.length === 0 || namespaces.includes(pod.namespace);
+}
+
 function nonMembers(facts: ReleaseFacts): readonly Pod[] {
   const { node, snapshot, progress, nodePods } = facts;
   const planned = new Set(progress.map(({ pod }) => pod.uid));
-  const isCandidate = (pod: Pod): boolean => pod.node === node && !planned.has(pod.uid) && mayRelease(pod, facts);
+  const isCandidate = (pod: Pod): boolean =>
+    pod.node === node && !planned.has(pod.uid) && mayRelease(pod, facts) && waitsForUs(pod, facts);
   const listed = snapshot.pods.filter(isCandidate);
   const unlisted = nodePods.filter(isCandidate).filter(({ uid }) => snapshot.pods.every((pod) => pod.uid !== uid));
   return [...listed, ...unlisted.filter((pod) => !willBeListed(pod, facts))];
 }
 
 /** Whether the gateway's watches of the members have yet to deliver the pod. */
-function willBeListed(pod: Pod, { settings, snapshot }: ReleaseFacts): boolean {
+function willBeListed(pod: Pod, facts: ReleaseFacts): boolean {
+  const { settings, snapshot } = facts;
+  if (!isInWatchedNamespace(pod, facts)) return false;
   if (isMemberByLabels(pod, settings)) return true;
   const app = siblingAppOf(pod, settings);
   return (

@@ -63,6 +63,8 @@ function obstacleText(obstacle: WaitObstacle, pullSecrets: readonly string[]): s
   switch (obstacle) {
     case 'namespace':
       return 'The webhook skips pods in kube-system: move the app to another namespace.';
+    case 'platform':
+      return 'The webhook skips pods on Windows, on Fargate and on virtual nodes, which have no gateways: move the app to ordinary Linux nodes.';
     case 'memory':
       return 'The webhook skips pods with a memory limit below 100 MB: raise the limit.';
     case 'pull_secrets':

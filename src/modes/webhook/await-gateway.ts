@@ -9,6 +9,7 @@
 import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
 import { fieldsOf, listOf } from '../../inputs/kubernetes/fields.ts';
 import { objectNameOf, type RingObject } from '../../inputs/kubernetes/gossip-ring.ts';
+import type { LimitRange } from '../../inputs/kubernetes/limit-range.ts';
 import type { Namespace } from '../../inputs/kubernetes/namespace-watch.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { APP_NAME_LABEL, appIdOf, MEMBER_LABEL, NAMES_WITH_SIBLINGS } from '../gateway/known-apps.ts';
@@ -34,12 +35,17 @@ export interface AwaitContext {
   readonly mode: 'always' | 'auto';
   readonly namespace: Namespace;
   readonly gossipRings: readonly RingObject[];
+  /** The LimitRanges of all namespaces. Undefined if they cannot be read. */
+  readonly limitRanges?: readonly LimitRange[] | undefined;
 }
 
 /** Returns the patch that adds the init container. It is empty if the pod does not wait, or already has one. */
 export function awaitGatewayPatch(pod: NewPod, context: AwaitContext, policy: AwaitPolicy): readonly PatchOperation[] {
   if (!shouldWait(pod.summary, context, policy)) return [];
-  return jsonPatch(pod.object, withAwaitContainer(pod.object, policy));
+  const containerLimits = context.limitRanges
+    ?.filter(({ namespace }) => namespace === pod.summary.namespace)
+    .flatMap((range) => range.containerLimits);
+  return jsonPatch(pod.object, withAwaitContainer(pod.object, policy, containerLimits));
 }
 
 function shouldWait(pod: Pod, context: AwaitContext, { gateway, imagePullSecrets }: AwaitPolicy): boolean {

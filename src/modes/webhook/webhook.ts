@@ -5,6 +5,7 @@ import { oneLine } from '../../base/process/exit.ts';
 import type { Log } from '../../control/telemetry/log/log.ts';
 import { notAfter, watchCertificates } from '../../inputs/config/secrets/certificates.ts';
 import type { KubernetesApi } from '../../inputs/kubernetes/api.ts';
+import { createLimitRangeWatch } from '../../inputs/kubernetes/limit-range.ts';
 import type { Endpoint } from '../../proxy/contract.ts';
 import { type AdminResponse, json, text } from '../../report/admin/http.ts';
 import type { MetricsPage } from '../../report/metrics/metrics-page.ts';
@@ -51,12 +52,22 @@ export async function startWebhook(options: WebhookOptions): Promise<Webhook> {
       clock: SYSTEM_CLOCK,
       onProblem: createProblemLogger(log, 'GossipRings'),
     });
+  const limitRangeWatch =
+    gateway &&
+    createLimitRangeWatch({
+      api,
+      clock: SYSTEM_CLOCK,
+      onChange() {},
+      onProblem: createProblemLogger(log, 'LimitRanges'),
+    });
   const awaitRoute = (mode: AwaitContext['mode']) => async (body: string) => {
     // The leader's probe gets this error too, and reports it.
     if (!namespaces.synced() && namespaces.problem() !== undefined)
       throw new HttpError(503, `the webhook cannot list namespaces: ${namespaces.problem()}`);
+    const isCurrent = limitRangeWatch?.synced() && limitRangeWatch.problem() === undefined;
+    const limitRanges = isCurrent ? limitRangeWatch?.objects() : undefined;
     return review(body, (pod, isDryRun) =>
-      decideAwaitGateway(pod, isDryRun, { mode, namespaces, gossipRings }, options),
+      decideAwaitGateway(pod, isDryRun, { mode, namespaces, gossipRings, limitRanges }, options),
     );
   };
   const state: WebhookState = {
@@ -87,6 +98,7 @@ export async function startWebhook(options: WebhookOptions): Promise<Webhook> {
   certificates.start(SYSTEM_CLOCK);
   namespaces.start();
   gossipRings?.start();
+  limitRangeWatch?.start();
   return {
     address: reviews.address,
     adminAddress: admin.address,
@@ -99,6 +111,7 @@ export async function startWebhook(options: WebhookOptions): Promise<Webhook> {
       certificates.stop();
       namespaces.stop();
       gossipRings?.stop();
+      limitRangeWatch?.stop();
     },
   };
 }
@@ -152,7 +165,7 @@ async function decideSidecar(
   return decision;
 }
 
-interface AwaitSources extends Pick<AwaitContext, 'mode'> {
+interface AwaitSources extends Pick<AwaitContext, 'mode' | 'limitRanges'> {
   readonly namespaces: NamespaceLookup;
   readonly gossipRings: GossipRingLookup | undefined;
 }
@@ -161,12 +174,12 @@ interface AwaitSources extends Pick<AwaitContext, 'mode'> {
 async function decideAwaitGateway(
   pod: NewPod,
   isDryRun: boolean,
-  { mode, namespaces, gossipRings }: AwaitSources,
+  { mode, namespaces, gossipRings, limitRanges }: AwaitSources,
   { policy, log }: WebhookOptions,
 ): Promise<ReviewDecision> {
   const { namespace, name } = pod.summary;
   const [found, objects = []] = await Promise.all([namespaces.find(namespace, () => true), gossipRings?.all()]);
-  const patch = awaitGatewayPatch(pod, { mode, namespace: found, gossipRings: objects }, policy());
+  const patch = awaitGatewayPatch(pod, { mode, namespace: found, gossipRings: objects, limitRanges }, policy());
   const podName = oneLine(`${namespace}/${name}`);
   if (patch.length > 0 && !isDryRun) log.info({ pod: podName }, `the app of ${podName} will wait for its fence`);
   return { outcome: patch.length > 0 ? 'injected' : 'ignored', patch };

@@ -18,20 +18,25 @@ const GROUPS_MAX = 2;
 
 const GATEWAY_TEXTS: Readonly<Record<string, readonly [state: string, fix: string]>> = {
   Missing: ['there is no gateway pod', "Check that the chart's nodeSelector, affinity and tolerations cover the node."],
-  Unschedulable: ['the gateway pod cannot be scheduled', 'Free up capacity on the node.'],
+  Unschedulable: [
+    'the gateway pod cannot be scheduled',
+    "Free up capacity on the node, or lower the chart's resources.requests.",
+  ],
   NotReady: ['the gateway is not ready', "Check the gateway pod's events and log."],
   Unresponsive: ['the gateway does not respond', "Check the node and its gateway's log."],
   Running: ['the gateway is running', "Check the gateway's log."],
 };
 
 export function waitingPodsText(pods: readonly ShownWaitingPod[]): string {
-  const all = groups(pods, ({ gateway, stuck }) => `${gateway} ${stuck !== undefined}`);
+  const all = groups(
+    pods,
+    ({ gateway, stuck }) => `${gateway} ${stuck !== undefined} ${stuck === 'WrongArchitecture'}`,
+  );
   const shown = all.slice(0, GROUPS_MAX);
   const isAnyWaiting = shown.some(([{ stuck }]) => stuck === undefined);
   return sentences(
     ...shown.map(groupText),
-    isAnyWaiting &&
-      'To start a waiting pod sooner, cordon its node and delete the pod. Otherwise its app starts without a fence when the wait times out.',
+    isAnyWaiting && 'To start a waiting pod on another node, cordon its node and delete the pod.',
     all.length > shown.length && "The GossipRing's status.waitingPods lists more pods.",
   );
 }
@@ -44,7 +49,9 @@ function groupText(group: Group): string {
   if (stuck === undefined) return sentences(`${pods} waiting for a fence ${where}.`, fix);
   return sentences(
     `${pods} stuck on the init container ringfence-await (${stuck}) ${where}.`,
-    "Check the pod's events, and that it can pull Ringfence's image.",
+    stuck === 'WrongArchitecture'
+      ? "Ringfence's image lacks that node's architecture. Build it for linux/amd64 and linux/arm64 under a new tag (docs/reference/releases.md#the-image), upgrade the chart, and delete the pod."
+      : "Check the pod's events, and that it can pull Ringfence's image for its node's architecture.",
     'To start the app without the init container, set the chart value webhook.awaitGateway=false and delete the pod.',
   );
 }

@@ -19,6 +19,21 @@ t.test("the wait follows the init container's state", async (t) => {
   t.equal(waitIn({ terminated: { exitCode: 0, reason: 'Completed' } }), undefined);
 });
 
+t.test('an image for another architecture is recognised, whether it fails to pull or to run', async (t) => {
+  const waitOf = (status: object) =>
+    readFenceWaitFields(SPEC, { initContainerStatuses: [{ name: 'ringfence-await', ...status }] }).fenceWait;
+  const stuck = { state: 'stuck', reason: 'WrongArchitecture' };
+  const message = 'failed to pull and unpack image "r:1": no match for platform in manifest: not found';
+  t.strictSame(waitOf({ state: { waiting: { reason: 'ErrImagePull', message } } }), stuck);
+  const terminated = { exitCode: 255, reason: 'Error', message: 'exec /usr/bin/sh: exec format error' };
+  t.strictSame(waitOf({ state: { waiting: { reason: 'CrashLoopBackOff' } }, lastState: { terminated } }), stuck);
+});
+
+t.test('the Service that the container waits on names its installation', async (t) => {
+  const env = [{ name: 'RINGFENCE_AWAIT_SERVICE', value: 'ringfence-await.security.svc' }];
+  t.equal(readFenceWaitFields({ initContainers: [{ name: 'ringfence-await', env }] }, {}).awaitedNamespace, 'security');
+});
+
 t.test('an ordinary pod has none of the fields', async (t) => {
   t.strictSame(readFenceWaitFields({ containers: [{ name: 'app' }] }, {}), {});
 });

@@ -43,6 +43,8 @@ function setUp(t: Test) {
     nodePods: [] as Pod[],
     otherGateways: {} as OtherGateways,
     isCurrent: true,
+    isRetired: false,
+    settings: SETTINGS,
     owners: [] as string[],
     canServe: true,
     warnings: 0,
@@ -50,17 +52,18 @@ function setUp(t: Test) {
   const served = new Set<string>();
   const releaser = new PodReleaser({
     node: 'n1',
+    namespace: 'ringfence',
     clock,
     log: { info() {}, warn: () => void node.warnings++ },
     cluster: {
       snapshot: () => ({ pods: node.listed, annotations: new Map(), otherGateways: node.otherGateways }),
       isCurrent: () => node.isCurrent,
     },
-    gateway: { progress: () => node.progress },
+    gateway: { progress: () => node.progress, isRetired: () => node.isRetired },
     nodePods: { pods: () => node.nodePods, start() {}, stop() {} },
     namespaces: { find: ([address]) => address },
     addresses: { ownersOf: async () => node.owners },
-    settings: () => SETTINGS,
+    settings: () => node.settings,
     async serve(file) {
       if (!node.canServe) throw new Error('the port is in use');
       served.add(file);
@@ -128,6 +131,26 @@ t.test('a pod that another installation may fence waits longer', async (t) => {
   node.progress = [progressOf(waiting('ours'), 'none')];
   t.strictSame(await releasedAfter(OTHER_INSTALLATION_DELAY_MS - 1_000), ['ours']);
   t.strictSame(await releasedAfter(3_000), ['ours', 'theirs']);
+});
+
+t.test('a pod of a namespace that is no longer watched is released, but only by its own installation', async (t) => {
+  const { node, releasedAfter } = setUp(t);
+  node.settings = { ...SETTINGS, namespaces: ['elsewhere'] };
+  node.nodePods = [
+    { ...waiting('ours'), awaitedNamespace: 'ringfence' },
+    { ...waiting('theirs'), awaitedNamespace: 'other' },
+    waiting('with-timeout'),
+  ];
+  t.strictSame(await releasedAfter(LONG_MS), ['ours']);
+});
+
+t.test('a retired gateway releases every waiting pod', async (t) => {
+  const { node, releasedAfter } = setUp(t);
+  node.nodePods = [waiting('planned'), waiting('new')];
+  node.progress = [progressOf(waiting('planned'), 'opening')];
+  t.strictSame(await releasedAfter(LONG_MS), []);
+  node.isRetired = true;
+  t.strictSame(await releasedAfter(2_000), ['new', 'planned']);
 });
 
 t.test('a failed release is logged once, and retried', async (t) => {

@@ -3,27 +3,27 @@ import t from 'tap';
 import { valueAt } from '../../../src/inputs/config/file/fields.ts';
 import { parseConfig } from '../../../src/inputs/config/load.ts';
 import type { RingObject } from '../../../src/inputs/kubernetes/gossip-ring.ts';
+import { readLimitRange } from '../../../src/inputs/kubernetes/limit-range.ts';
 import { type AwaitContext, awaitGatewayPatch } from '../../../src/modes/webhook/await-gateway.ts';
 import { type NewPod, readReview } from '../../../src/modes/webhook/review.ts';
 import { including, matches } from '../../matches.ts';
 import { APP, member, reviewOf } from './pods.ts';
 
 const CONTAINER = { name: 'ringfence-await', image: 'ringfence:1' };
-const EVICTABLE = 'cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes';
 
-interface Cluster extends Partial<Pick<AwaitContext, 'mode' | 'gossipRings'>> {
+interface Cluster extends Partial<Pick<AwaitContext, 'mode' | 'gossipRings' | 'limitRanges'>> {
   readonly settings?: object;
   readonly imagePullSecrets?: readonly string[];
 }
 
 function patchOf(object: unknown, annotations = {}, cluster: Cluster = {}) {
-  const { mode = 'always', gossipRings = [], settings = {}, imagePullSecrets = [] } = cluster;
+  const { mode = 'always', gossipRings = [], settings = {}, imagePullSecrets = [], limitRanges } = cluster;
   const { pod } = readReview(reviewOf(object)) as { pod: NewPod };
   const { gateway } = parseConfig(JSON.stringify({ gateway: settings }), 'g.yaml', {});
   return awaitGatewayPatch(
     pod,
-    { mode, gossipRings, namespace: { uid: 'u', name: 'traces', labels: {}, annotations } },
-    { image: 'ringfence:1', awaitTimeout: '10m', imagePullSecrets, gateway },
+    { mode, gossipRings, limitRanges, namespace: { uid: 'u', name: 'traces', labels: {}, annotations } },
+    { image: 'ringfence:1', awaitService: 'ringfence-await.ringfence.svc', imagePullSecrets, gateway },
   );
 }
 
@@ -33,14 +33,11 @@ t.test('a member waits before anything else of it starts', async (t) => {
   matches(t, patchOf(withInit), including({ op: 'add', path: '/spec/initContainers/0', value: CONTAINER }));
 });
 
-t.test("the init container's volume does not stop the Cluster Autoscaler from removing a node", async (t) => {
-  const patch = patchOf(member({ [EVICTABLE]: 'data' }, { volumes: [{ name: 'data' }] }));
-  matches(
-    t,
-    patch,
-    including({ path: '/spec/volumes/1', value: { name: 'ringfence-await', emptyDir: { sizeLimit: '1Mi' } } }),
+t.test('the pod gets no volume or annotation, which could block a drain', async (t) => {
+  t.strictSame(
+    patchOf(member()).map(({ path }) => path),
+    ['/spec/initContainers'],
   );
-  matches(t, patch, including({ path: /safe-to-evict-local-volumes$/, value: 'data,ringfence-await' }));
 });
 
 const RELEASE = { 'app.kubernetes.io/name': 'mine', 'app.kubernetes.io/instance': 'a' };
@@ -128,18 +125,84 @@ const addedTo = (spec: object, ...path: readonly string[]): unknown =>
     patchOf(member(undefined, spec)).find((one) => one.path === '/spec/initContainers'),
     ['value', 0, ...path],
   );
+
+t.test('a pod that can run only where there are no gateways does not wait', async (t) => {
+  const requiring = (...values: string[][]): object => {
+    const nodeSelectorTerms = values.map((some) => ({
+      matchExpressions: [{ key: 'kubernetes.io/os', operator: 'In', values: some }],
+    }));
+    return { affinity: { nodeAffinity: { requiredDuringSchedulingIgnoredDuringExecution: { nodeSelectorTerms } } } };
+  };
+  const specs = [
+    { os: { name: 'windows' } },
+    { schedulerName: 'fargate-scheduler' },
+    { nodeSelector: { type: 'virtual-kubelet' } },
+    requiring(['windows']),
+  ];
+  for (const spec of specs) t.equal(addedTo(spec), undefined, JSON.stringify(spec));
+  t.ok(addedTo(requiring(['windows'], ['linux'])));
+  t.ok(addedTo(requiring(['windows', 'linux'])));
+});
+
+t.test("only a pod that may be out of every gateway's reach has a timeout", async (t) => {
+  const hasTimeout = (spec: object): boolean => /^limit=10m$/m.test(String(addedTo(spec, 'command', '2')));
+  t.equal(hasTimeout({}), false);
+  t.equal(hasTimeout({ tolerations: [{ operator: 'Exists' }] }), false);
+  t.equal(hasTimeout({ tolerations: [{ key: 'virtual-kubelet.io/provider', operator: 'Exists' }] }), true);
+  t.equal(hasTimeout({ runtimeClassName: 'gvisor' }), true);
+});
+
+t.test('the container requests little, as far as the QoS class and the LimitRanges allow', async (t) => {
+  const resourcesFor = (resources: object, limit: object = {}, namespace = 'traces'): unknown => {
+    const range = readLimitRange({
+      metadata: { uid: 'u', namespace },
+      spec: { limits: [{ type: 'Container', ...limit }] },
+    });
+    const [added] = patchOf(
+      member(undefined, { containers: [{ ...APP, resources }] }),
+      {},
+      { limitRanges: range && [range] },
+    );
+    return valueAt(added, ['value', 0, 'resources']);
+  };
+  const [large, larger] = [
+    { cpu: '2', memory: '4Gi' },
+    { cpu: '4', memory: '8Gi' },
+  ];
+  const burstable = { requests: large, limits: larger };
+  const small = { requests: { cpu: '10m', memory: '32Mi' }, limits: larger };
+  const guaranteed = (amounts: object): object => ({ requests: amounts, limits: amounts });
+  t.strictSame(resourcesFor({}), { requests: {}, limits: {} }, 'BestEffort');
+  t.strictSame(resourcesFor(burstable), small);
+  t.strictSame(resourcesFor(guaranteed(large)), guaranteed({ cpu: '200m', memory: '128Mi' }));
+  const tiny = guaranteed({ cpu: '50m', memory: '100Mi' });
+  t.strictSame(resourcesFor(tiny), tiny, 'never more than the app');
+  const min = { cpu: '500m', memory: '64Mi' };
+  t.strictSame(resourcesFor(burstable, { min }), { requests: min, limits: larger });
+  t.strictSame(resourcesFor(guaranteed(large), { min }), guaranteed({ cpu: '500m', memory: '128Mi' }));
+  t.strictSame(resourcesFor(burstable, { min }, 'other'), small, "another namespace's");
+  t.strictSame(resourcesFor(burstable, { min, type: 'Pod' }), small, 'the totals of the pod do not change');
+  t.strictSame(resourcesFor(burstable, { maxLimitRequestRatio: { cpu: '2' } }), {
+    requests: { cpu: '2', memory: '32Mi' },
+    limits: larger,
+  });
+});
+
 const limitedTo = (memory: string): object => ({ resources: { limits: { memory } } });
 
-t.test('the container has the amounts of a container with enough memory, but not its devices', async (t) => {
-  const [requests, limits] = [{ cpu: '10m' }, { memory: '1Gi', 'ephemeral-storage': '1G' }];
-  const app = { ...APP, resources: { requests, limits: { ...limits, 'example.org/gpu': '1' } } };
-  t.strictSame(addedTo({ containers: [limitedTo('20Mi'), app] }, 'resources'), { requests, limits });
-  t.strictSame(addedTo({}, 'resources'), { requests: {}, limits: {} }, 'a BestEffort pod stays one');
-  const fits = (memory: string): boolean => addedTo({ containers: [{ ...APP, ...limitedTo(memory) }] }) !== undefined;
-  const enough = ['96Mi', '100M', '100000k', '1e9', '1288490188800m', '0'];
-  t.strictSame([...enough, '95Mi', '96M', '64000000', '53687091200m'].filter(fits), enough);
-  t.equal(addedTo(limitedTo('64Mi')), undefined, 'the limit of the whole pod counts too');
-});
+t.test(
+  'without the LimitRanges, it has the amounts of a container with enough memory, but not its devices',
+  async (t) => {
+    const [requests, limits] = [{ cpu: '10m' }, { memory: '1Gi', 'ephemeral-storage': '1G' }];
+    const app = { ...APP, resources: { requests, limits: { ...limits, 'example.org/gpu': '1' } } };
+    t.strictSame(addedTo({ containers: [limitedTo('20Mi'), app] }, 'resources'), { requests, limits });
+    t.strictSame(addedTo({}, 'resources'), { requests: {}, limits: {} }, 'a BestEffort pod stays one');
+    const fits = (memory: string): boolean => addedTo({ containers: [{ ...APP, ...limitedTo(memory) }] }) !== undefined;
+    const enough = ['96Mi', '100M', '100000k', '1e9', '1288490188800m', '0'];
+    t.strictSame([...enough, '95Mi', '96M', '64000000', '53687091200m'].filter(fits), enough);
+    t.equal(addedTo(limitedTo('64Mi')), undefined, 'the limit of the whole pod counts too');
+  },
+);
 
 t.test("the container has the app's user, unless that is root", async (t) => {
   const contextOf = (ofPod: object, ofApp: object): unknown[] =>

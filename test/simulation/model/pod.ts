@@ -187,7 +187,7 @@ export class AppPod {
     this.#process = process;
     this.isWaiting = true;
     if (isListed) this.#report('Pending', { running: {} });
-    await world.process.call(process, () => runAwaitContainer(sandbox.address, this.#sandboxes === 1));
+    await world.process.call(process, () => runAwaitContainer(this.node, this.spec.name, sandbox.address));
     process.kill();
     await world.sleepBetween(200, 1_000);
     this.isWaiting = false;

@@ -1,17 +1,18 @@
 /** The real decision of the webhook, and the real command of the init container that it adds. */
 
 import { awaitFences } from '../../../src/commands/cli/await.ts';
+import type { ServicePresence } from '../../../src/inputs/discovery/service-name.ts';
 import { fieldsOf } from '../../../src/inputs/kubernetes/fields.ts';
 import { readRingObject } from '../../../src/inputs/kubernetes/gossip-ring.ts';
 import { type Pod, readAnnotations, readPod } from '../../../src/inputs/kubernetes/pod.ts';
 import { withAwaitContainer } from '../../../src/modes/webhook/await-container.ts';
 import { awaitGatewayPatch } from '../../../src/modes/webhook/await-gateway.ts';
-import { WAIT_MAX_MS } from '../../days/limits.ts';
 import type { ApiObject } from './api-server.ts';
-import { ADMIN_PORT, configOf } from './gateway.ts';
+import { ADMIN_PORT, configOf, RELEASE } from './gateway.ts';
+import type { ClusterNode } from './node.ts';
 import type { World } from './world.ts';
 
-const CONTAINER = { image: 'ringfence:test', awaitTimeout: `${WAIT_MAX_MS.first}ms` };
+const CONTAINER = { image: 'ringfence:test', awaitService: `${RELEASE}-await.${RELEASE}.svc` };
 
 /** Returns the pod with the init container, or `object` itself if the pod does not wait. */
 export function admitPod({ api, values, hasWebhook }: World, object: ApiObject): ApiObject {
@@ -26,8 +27,17 @@ export function admitPod({ api, values, hasWebhook }: World, object: ApiObject):
   return patch.length === 0 ? object : (withAwaitContainer(object, CONTAINER) as ApiObject);
 }
 
-/** Call it in a process of the pod at `address`. As in the container's script, a timeout is no failure. */
-export async function runAwaitContainer(address: string, isFirstStart: boolean): Promise<void> {
-  const timeout = `${isFirstStart ? WAIT_MAX_MS.first : WAIT_MAX_MS.later}ms`;
-  await awaitFences({ admin: `http://${address}:${ADMIN_PORT}`, timeout }).catch(() => {});
+/** Call it in a process of the pod at `address`. As in the container's script, giving up is no failure. */
+export async function runAwaitContainer(node: ClusterNode, pod: string, address: string): Promise<void> {
+  const print = (line: string): void => node.world.log(pod, line);
+  const flags = { admin: `http://${address}:${ADMIN_PORT}`, service: CONTAINER.awaitService };
+  await awaitFences(flags, { lookUpService: async () => presenceSeenFrom(node), print }).catch(({ message }) =>
+    print(message),
+  );
+}
+
+/** The chart installs the Service together with the webhook. The DNS server runs on another node. */
+function presenceSeenFrom({ world, isPartitioned }: ClusterNode): ServicePresence {
+  if (isPartitioned || !world.hasDns) return 'unknown';
+  return world.hasWebhook ? 'present' : 'absent';
 }

@@ -44,6 +44,8 @@ export class World {
   hasChart = true;
   /** Whether the webhook makes apps wait for their fences, as with `webhook.awaitGateway: auto`. */
   hasWebhook = false;
+  /** Whether the cluster's DNS answers the pods that wait. */
+  hasDns = true;
   /** Every start of an app, by the name of its member. */
   readonly appRuns = new Map<string, AppRun>();
   /** Called for each change of any app's member table. */

@@ -28,6 +28,10 @@ rules:
   - apiGroups: [ringfence.dev]
     resources: [gossiprings]
     verbs: [list, watch]
+  # The init container that waits for the gateway requests as little as the LimitRanges allow.
+  - apiGroups: [""]
+    resources: [limitranges]
+    verbs: [list, watch]
   {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
