@@ -24,6 +24,13 @@ export interface Predecessor {
   readonly isProvisional: boolean;
 }
 
+/**
+ * - `new`: the gateway saw the ring before any of its members ran.
+ * - `presumably_new`: the gateway came later, but every running member has the init container that waits for a fence.
+ * - `old`: the ring has run without fences, or may have members that are not its pods.
+ */
+export type RingAge = 'new' | 'presumably_new' | 'old';
+
 /** What a gateway knows about the pod of a new fence. */
 export interface PodStart {
   readonly uid: string;
@@ -45,8 +52,7 @@ export interface PodStart {
   readonly wasNotAdvanced: boolean;
   /** Whether the fence is for an additional gossip port of the pod (the `extra-ports` annotation). */
   readonly isExtraPort: boolean;
-  /** Whether the gateway saw the ring before any of its pods ran. */
-  readonly isRingNew: boolean;
+  readonly ringAge: RingAge;
   /**
    * The stage in the pod's annotation. A new fence uses it as a default, and as an upper limit on the stage that it
    * inherits from the fence it replaces.
@@ -67,6 +73,8 @@ export interface FenceStart {
 
 export interface StartFacts extends FenceStart {
   readonly stateFile: Pick<StateFile, 'stageOf' | 'manualStepOf' | 'ringOf'> | undefined;
+  /** Whether the app was running without nftables rules when the fence was created. */
+  readonly ranUnfenced?: boolean | undefined;
   /** The stage that the ring's GossipRing has reached. */
   readonly reached?: Stage | undefined;
   /** The stage to which a `--fleet` command has lowered the ring, if that command is still in effect. */
@@ -183,11 +191,14 @@ export function areFarApart(stages: readonly Stage[]): boolean {
   return Math.max(...indices) - Math.min(...indices) > 1;
 }
 
-function defaultStage({ birthStage, floor }: FenceConfig, { pod, reached, peerStages }: StartFacts): Stage {
+function defaultStage({ birthStage, floor }: FenceConfig, facts: StartFacts): Stage {
+  const { pod, reached, peerStages, ranUnfenced } = facts;
   const annotated = pod?.annotatedStage;
   // If another program has used the gossip port, the gateway must test the pod's nftables rules again. The gateway runs
   // that test only at `observe`. The GossipRing's stage (`reached`) may be higher, so ignore it until the peers' fences
   // have been queried.
   if (pod?.wasPortTaken) return (peerStages && reached) ?? annotated ?? floor;
-  return reached ?? annotated ?? (pod?.isRingNew ? birthStage : undefined) ?? floor;
+  // An init container proves nothing if the app has run without a fence anyway, as between two installations.
+  const isRingNew = pod?.ringAge === 'new' || (pod?.ringAge === 'presumably_new' && !ranUnfenced);
+  return reached ?? annotated ?? (isRingNew ? birthStage : undefined) ?? floor;
 }

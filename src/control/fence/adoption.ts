@@ -99,6 +99,7 @@ export function firstStageOf(
   return firstStage(config, {
     ...start,
     stateFile: env.stateFile,
+    ranUnfenced: env.ranUnfenced,
     reached: ring.leader.lastKnownStage(),
     loweredTo: ring.loweredStage(),
     peerStages,

@@ -22,6 +22,7 @@ import type { FenceAdmission } from '../../inputs/discovery/admission.ts';
 import { isWildcard } from '../../proxy/addresses.ts';
 import type { DataPath, FenceContext } from '../../proxy/contract.ts';
 import type { InspectionSkipped } from '../../proxy/inspection/queue.ts';
+import type { FenceStart } from '../adoption/first-stage.ts';
 import type { Evidence, LabelRegression, StaleDestination } from '../adoption/readiness/evidence.ts';
 import type { Removable, Step } from '../adoption/readiness/readiness.ts';
 import type { Situation } from '../adoption/readiness/situation.ts';
@@ -45,6 +46,7 @@ export interface FenceState {
     readonly stateFile?: Pick<StateFile, 'problem'> | undefined;
     readonly pods?: PodDirectory;
     readonly foundRunning?: boolean;
+    readonly starts?: ReadonlyMap<string, FenceStart>;
     readonly podUid?: string;
     readonly podRecords?: KnownPods;
     readonly ringPorts?: () => RingPorts;

@@ -89,7 +89,7 @@ export interface FenceConfig {
    */
   readonly ownStage?: Stage;
   /** Gateways only: the fence's initial stage if its ring is new. */
-  readonly birthStage?: Stage;
+  readonly birthStage?: Stage | undefined;
   /**
    * The lowest stage that the fence can run at, normally `observe`. Some fences must add or strip the cluster label
    * between the app and the network. Their lowest stage is `accept`, because a fence rewrites nothing at `observe`.

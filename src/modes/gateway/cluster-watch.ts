@@ -21,6 +21,7 @@ import { isGossipPort } from './membership.ts';
 import { watchOtherGateways } from './other-gateways.ts';
 import { type ClusterSnapshot, openPodFile, type PodFile } from './pod-file.ts';
 import type { PodHistory } from './pod-history.ts';
+import { rememberOutsideMembers } from './ring-age.ts';
 import { isSelected } from './selection.ts';
 
 /** How long the gateway waits for the API server before it falls back to the pods that are cached on disk. */
@@ -41,6 +42,8 @@ export interface GossipRingView {
    * unknown.
    */
   ringNames(): readonly string[] | undefined;
+  /** Returns whether each of those rings may have members that are not its pods, keyed by GossipRing name. */
+  outsideMembersByRing(): ReadonlyMap<string, boolean>;
   /**
    * Returns how each app's ring was named, for example after the app's Helm release (app-namings.ts). The data comes
    * from the GossipRings' statuses.
@@ -176,6 +179,10 @@ export async function createClusterWatch(options: ClusterWatchOptions): Promise<
     hasSynced = true;
     const specs = gossipRings && (gossipRings.ringSettings() ?? podFile?.atStart?.specs);
     const ringNames = gossipRings?.ringNames() ?? podFile?.atStart?.ringNames;
+    ringsWithOutsideMembers = rememberOutsideMembers(
+      ringsWithOutsideMembers,
+      gossipRings?.outsideMembersByRing() ?? new Map(),
+    );
     const annotations = new Map(namespaces.namespaces().map((one) => [one.name, one.annotations]));
     const slices = isSyncedOrForbidden(endpoints)
       ? endpoints.objects().filter(({ pods }) => pods.length > 0)
@@ -187,6 +194,7 @@ export async function createClusterWatch(options: ClusterWatchOptions): Promise<
       slices,
       ...(specs && { specs }),
       ...(ringNames && { ringNames }),
+      ringsWithOutsideMembers,
       ...(otherGateways && { otherGateways }),
     };
   };
@@ -204,6 +212,7 @@ export async function createClusterWatch(options: ClusterWatchOptions): Promise<
           onProblem: createProblemLogger(log, 'the pod cache file'),
         });
   const { previous = [], pods: previousPods = [], slices: previousSlices = [] } = podFile?.atStart ?? {};
+  let ringsWithOutsideMembers = podFile?.atStart?.ringsWithOutsideMembers ?? [];
   const watch = {
     covers: (pod: Pod): boolean => pods.covers(pod) || discoveredPods?.covers(pod) === true,
     lastAnswerMs: pods.lastAnswerMs,

@@ -1,9 +1,8 @@
 /** Translates a stage from the gateway's settings or from an annotation into the settings of one fence. No I/O. */
 
-import type { Stage } from '../../core/policy/stage.ts';
+import { lowestOf, type Stage } from '../../core/policy/stage.ts';
 import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
 import type { FenceConfig } from '../../inputs/config/resolve.ts';
-import { meshOf } from '../../inputs/kubernetes/mesh.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import type { PodAnnotations } from './annotations.ts';
 import type { Membership } from './membership.ts';
@@ -33,39 +32,43 @@ export function configuredStageOf(
   return gateway.stage && { stage: gateway.stage, source: 'gateway.stage' };
 }
 
-type StageSettings = Pick<FenceConfig, 'stage' | 'goal' | 'ownStage' | 'birthStage'>;
+type StageSettings = Pick<FenceConfig, 'stage' | 'goal' | 'ownStage'>;
+
+interface RingContext {
+  /** Whether the Helm chart installed the gateway, so that there is a leader. */
+  readonly isCoordinated: boolean;
+  /** Whether the gateway fences the ring only because it recognises the app (discovered-rings.ts). */
+  readonly isDiscovered: boolean;
+}
 
 /**
  * Converts a configured stage into fence settings.
  *
  * Settings reach the nodes at different times, so applying a ring's stage on arrival would leave its fences at
  * different stages. A stage that is configured for a whole ring is therefore only a target, and the leader moves the
- * fences to it. A stage in a pod's annotation applies directly to that pod's fence. If the Helm chart did not install
- * the gateway, there is no leader, so every configured stage applies directly. A ring that was only discovered
- * automatically (discovered-rings.ts) never starts above `observe`.
+ * fences to it. A stage in a pod's annotation applies directly to that pod's fence. Without a leader, every configured
+ * stage applies directly. A discovered ring may have been running for long, so its stage is only a target too.
  */
 export function stageSettings(
   { stage, source }: ConfiguredStage,
-  { isCoordinated, isDiscovered }: { readonly isCoordinated: boolean; readonly isDiscovered: boolean },
+  { isCoordinated, isDiscovered }: RingContext,
 ): StageSettings {
   const isOwn = source === 'pod annotation' || !isCoordinated;
   if (stage === 'auto') return { stage: undefined, ...(isOwn && { ownStage: 'enforce' }) };
-  if (!isOwn) return { stage: undefined, goal: stage, ...(!isDiscovered && { birthStage: stage }) };
+  if (!isOwn) return { stage: undefined, goal: stage };
   return { ownStage: stage, ...(isDiscovered && stage !== 'observe' ? { stage: undefined, goal: stage } : { stage }) };
 }
 
-interface PlannedPod {
-  readonly pod: Pod;
-  readonly plan: { readonly fences: readonly FenceConfig[] };
-}
-
 /**
- * Whether every pod of a ring has had a fence since the ring first started. Two conditions must hold. First, this
- * gateway saw the ring before any of the ring's pods ran. Second, every running pod has a fence and is outside any
- * service mesh, because a mesh may intercept the gossip port.
+ * Returns the stage at which a new ring starts (ring-age.ts), given its configured stage.
+ *
+ * Unless a user has asked for a higher stage for this ring, that is `accept`. It keeps out every address but those of
+ * the ring's pods. Unlike `enforce`, it also suits a member without a fence, and a fence that starts at `observe`
+ * because its gateway does not know that the ring is new.
  */
-export function isFencedFromStart(members: readonly PlannedPod[], wasFencedFromStart: boolean): boolean {
-  return members.every(
-    ({ pod, plan }) => !pod.running || (wasFencedFromStart && plan.fences.length > 0 && meshOf(pod.mesh) === undefined),
-  );
+export function birthStageOf(stage: Stage | 'auto' | undefined, context: RingContext): Stage | undefined {
+  // Only a GossipRing tells a new ring from an old one whose pods have all been replaced.
+  if (stage === undefined || !context.isCoordinated) return undefined;
+  if (stage === 'auto') return 'accept';
+  return context.isDiscovered ? lowestOf([stage, 'accept']) : stage;
 }

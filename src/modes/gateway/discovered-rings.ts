@@ -1,7 +1,7 @@
 /**
  * Adjusts the settings of a ring that the gateway fences only because it recognises the app (known-apps.ts). No user
- * asked to fence such a ring: its fences may appear merely because the gateway was upgraded. So the ring starts at
- * `observe` regardless of the configured stage, and advances only when that is known to be safe. No I/O.
+ * asked to fence such a ring: its fences may appear merely because the gateway was upgraded. So a running ring starts
+ * at `observe` regardless of the configured stage, and advances only when that is known to be safe. No I/O.
  */
 import { fenceFileOf, isPattern } from '../../inputs/config/gateway.ts';
 import type { GatewayFile, RingSettings } from '../../inputs/config/gateway-schema.ts';

@@ -3,7 +3,7 @@
  * initial stages.
  */
 
-import { type FenceStart, type PodStart, predecessorOf } from '../../control/adoption/first-stage.ts';
+import { type FenceStart, type PodStart, predecessorOf, type RingAge } from '../../control/adoption/first-stage.ts';
 import type { Fence } from '../../control/fence/fence.ts';
 import { type LearnedLabel, learnedAt } from '../../core/policy/learned-label.ts';
 import { sameBytes } from '../../core/protocol/label.ts';
@@ -11,12 +11,12 @@ import type { FenceConfig } from '../../inputs/config/resolve.ts';
 import { isExtraFence } from './extra-ports.ts';
 import type { JoinsByRing } from './inherited-joins.ts';
 
-export interface PodStartFacts extends Omit<PodStart, 'isExtraPort' | 'isRingNew' | 'annotatedStage'> {
+export interface PodStartFacts extends Omit<PodStart, 'isExtraPort' | 'ringAge' | 'annotatedStage'> {
   /** The pod's previous fences. */
   readonly previousFences: readonly Fence[];
   readonly openJoins?: JoinsByRing | undefined;
   readonly isStageAnnotated: boolean;
-  isRingNew(ring: string): boolean;
+  ringAge(ring: string): RingAge;
 }
 
 export interface FenceStarts {
@@ -35,7 +35,7 @@ export interface FenceStarts {
  * If a new fence replaces an old one, it inherits what the old fence learned about the app's cluster label.
  */
 export function fenceStarts(planned: readonly FenceConfig[], facts: PodStartFacts): FenceStarts {
-  const { previousFences, openJoins, isStageAnnotated, isRingNew, ...pod } = facts;
+  const { previousFences, openJoins, isStageAnnotated, ringAge, ...pod } = facts;
   const starts = new Map<string, FenceStart>();
   const configs = planned.map((plan) => {
     const replaced = previousFences.find(({ config }) => config.cluster === plan.cluster);
@@ -43,7 +43,7 @@ export function fenceStarts(planned: readonly FenceConfig[], facts: PodStartFact
     starts.set(plan.cluster, {
       predecessor: replaced && predecessorOf(replaced.adoption.machine, replaced.config),
       openJoins: openJoins?.get(plan.cluster),
-      pod: { ...pod, isExtraPort: isExtraFence(plan), isRingNew: isRingNew(plan.cluster), annotatedStage },
+      pod: { ...pod, isExtraPort: isExtraFence(plan), ringAge: ringAge(plan.cluster), annotatedStage },
     });
     const learned = pod.ranWithoutRules ? undefined : replaced && inheritedLabel(replaced, plan);
     const config = learned === undefined ? plan : { ...plan, learned };

@@ -6,6 +6,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { Differences, LiveGroups } from '../../base/process/differences.ts';
 import { memoize } from '../../base/process/memoize.ts';
+import type { RingAge } from '../../control/adoption/first-stage.ts';
 import type { UnfencedPort } from '../../control/telemetry/gateway-state.ts';
 import { BoundedTable } from '../../core/gossip/bounded.ts';
 import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
@@ -16,7 +17,6 @@ import { fieldsOf } from '../../inputs/kubernetes/fields.ts';
 import { objectNameOf } from '../../inputs/kubernetes/gossip-ring.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { appOfMember } from './app-namings.ts';
-import { isFencedFromStart } from './configured-stage.ts';
 import { InheritedJoins } from './inherited-joins.ts';
 import { MovedPods } from './moved-pods.ts';
 import { type PreviousPods, removeLeftovers } from './node/leftovers.ts';
@@ -32,6 +32,7 @@ import {
   type SharedNodeState,
 } from './pod-reconciler.ts';
 import type { FenceProgress } from './release-decision.ts';
+import { ringAgeOf } from './ring-age.ts';
 import { readRingLabels, withoutLabels } from './ring-labels.ts';
 import { RingLimits } from './ring-limits.ts';
 import { listPorts } from './ring-ports.ts';
@@ -120,7 +121,8 @@ export function createGateway(options: GatewayOptions): Gateway {
   let leftovers: ReturnType<typeof removeLeftovers> | undefined;
   /** The most recent result of `advancedRings`. */
   let advanced: ReadonlyMap<string, boolean> = new Map();
-  const isFencedFromStartByRing = new Map<string, boolean>();
+  const ringAges = new Map<string, RingAge>();
+  let ringsWithOutsideMembers: readonly string[] = [];
   const openPorts = new OpenPorts(options.listens);
   const movedPods = new MovedPods(options.addresses, options.namespaces);
   let isReconcileQueued = false;
@@ -134,7 +136,7 @@ export function createGateway(options: GatewayOptions): Gateway {
     inheritedJoins: new InheritedJoins(options.namespaces),
     listedPod: (uid) => reconcilers.get(uid)?.desired?.pod,
     isInUse: (file) => leftovers?.has(file) || all().some((reconciler) => reconciler.usesNetns(file)),
-    isRingNew: (ring) => isFencedFromStartByRing.get(ring) === true,
+    ringAge: (ring) => (ringsWithOutsideMembers.includes(objectNameOf(ring)) ? 'old' : (ringAges.get(ring) ?? 'old')),
     reconcileAll() {
       if (!shared.isStopped) for (const reconciler of reconcilers.values()) void reconciler.reconcile();
     },
@@ -145,6 +147,7 @@ export function createGateway(options: GatewayOptions): Gateway {
    */
   const planAllPods = (snapshot: ClusterSnapshot) => {
     const { pods, annotations, otherGateways, ringNames } = snapshot;
+    ringsWithOutsideMembers = snapshot.ringsWithOutsideMembers ?? [];
     const specOf = createSpecLookup(snapshot);
     const specsOf = memoize(({ rings = [] }: PodPlan) => JSON.stringify(rings.map(({ cluster }) => specOf(cluster))));
     const specs = { specOf, specsOf, ringLimits: new RingLimits(byRing.all, ringNames) };
@@ -174,10 +177,10 @@ export function createGateway(options: GatewayOptions): Gateway {
     for (const ring of byRing.apply(changes)) {
       const members = byRing.all.get(ring);
       if (members === undefined) {
-        isFencedFromStartByRing.delete(ring);
+        ringAges.delete(ring);
         // This ring is gone. Each namespace has a limit on rings, so a ring that was refused earlier may fit now.
         refresh();
-      } else isFencedFromStartByRing.set(ring, isFencedFromStart(members, isFencedFromStartByRing.get(ring) === true));
+      } else ringAges.set(ring, ringAgeOf(members, ringAges.get(ring)));
     }
     joinTargets.apply(changes);
     options.podLists.take(byRing.all, findRingServices(snapshot.services ?? [], joinTargets.all));

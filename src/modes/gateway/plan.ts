@@ -13,7 +13,7 @@ import type { FenceFile } from '../../inputs/config/schema.ts';
 import { type MeshSettings, meshOf, whyMeshTakes } from '../../inputs/kubernetes/mesh.ts';
 import { ANNOTATION_PREFIX, type Pod } from '../../inputs/kubernetes/pod.ts';
 import { essentialError, type PodAnnotations, parseAnnotations, ringSettingsOf } from './annotations.ts';
-import { type ConfiguredStage, configuredStageOf, stageSettings } from './configured-stage.ts';
+import { birthStageOf, type ConfiguredStage, configuredStageOf, stageSettings } from './configured-stage.ts';
 import { settingsForDiscoveredRing } from './discovered-rings.ts';
 import { extraRings } from './extra-ports.ts';
 import { APP_RING_TEMPLATE, type KnownApp } from './known-apps.ts';
@@ -191,14 +191,13 @@ export function planPod(
   ];
   const labels = memberships.map(({ cluster }) => specOf(cluster)?.label ?? cluster);
   const fixedSettings = [...fences.map(fixedSettingsOf), JSON.stringify(labels)].join();
-  // A pod in a service mesh needs care: earlier Ringfence releases did not fence such pods, and the mesh may leave some
-  // of the ring's members without a fence. So treat the pod as if the gateway had discovered its ring automatically.
-  // The pod's fence starts at the ring's current stage, or at `observe` if the ring has no stage yet.
+  // A service mesh may leave some of the ring's members without a fence, so treat such a ring like a discovered one.
   const startOf = (i: number) => ({ isCoordinated, isDiscovered: isDiscovered[i] || meshOf(pod.mesh) !== undefined });
   const configs = fences.map(
     (fence, i): FenceConfig => ({
       ...resolveFence(fence),
       ...(fence.stage && configuredStages[i] && stageSettings(configuredStages[i], startOf(i))),
+      birthStage: birthStageOf(specOf(fence.cluster)?.stage ?? configuredStages[i]?.stage, startOf(i)),
       ...fenceLabelsOf(fence.cluster, specOf(fence.cluster)),
     }),
   );

@@ -51,6 +51,8 @@ export interface ClusterSnapshot {
    * not write this field.
    */
   readonly ringNames?: readonly string[];
+  /** The GossipRing names of the rings that are never taken for new (ring-age.ts). */
+  readonly ringsWithOutsideMembers?: readonly string[];
   /**
    * The previous addresses of pods, which gossip may still mention. This field is set only in the copy of the snapshot
    * that is stored on disk. Earlier Ringfence releases do not write it.
@@ -153,8 +155,20 @@ export async function openPodFile(options: PodFileOptions): Promise<PodFile> {
 async function load({ file, clock, onProblem }: PodFileOptions): Promise<ClusterSnapshot | undefined> {
   try {
     const text = new TextDecoder().decode(await readSmallFile(file, FILE_MAX_BYTES));
-    const { version, atMs, pods, annotations, services, slices, specs, ringNames, previous, kept, otherGateways } =
-      fieldsOf(JSON.parse(text));
+    const {
+      version,
+      atMs,
+      pods,
+      annotations,
+      services,
+      slices,
+      specs,
+      ringNames,
+      ringsWithOutsideMembers,
+      previous,
+      kept,
+      otherGateways,
+    } = fieldsOf(JSON.parse(text));
     if (version !== VERSION || !Array.isArray(pods) || !pods.every(isPod))
       throw new Error('it has an unsupported format');
     if (clock.wallNow() - Number(atMs) > AGE_MAX_MS) return undefined;
@@ -165,6 +179,7 @@ async function load({ file, clock, onProblem }: PodFileOptions): Promise<Cluster
       ...(Array.isArray(slices) && { slices: slices.filter(isSlice) }),
       ...(Array.isArray(previous) && { previous: previous.filter(hasAddresses) }),
       ...(Array.isArray(ringNames) && { ringNames: ringNames.map(String) }),
+      ...(Array.isArray(ringsWithOutsideMembers) && { ringsWithOutsideMembers: ringsWithOutsideMembers.map(String) }),
       ...(Array.isArray(kept) && { kept: kept.filter(isAppRecord) }),
       ...(otherGateways !== undefined && { otherGateways: textsOf(otherGateways) }),
       ...(specs !== undefined && { specs: fieldsOf(specs) }),

@@ -6,7 +6,7 @@
 import { Backoff } from '../../base/process/backoff.ts';
 import type { Clock } from '../../base/process/clock.ts';
 import { oneLine } from '../../base/process/exit.ts';
-import type { FenceStart } from '../../control/adoption/first-stage.ts';
+import type { FenceStart, RingAge } from '../../control/adoption/first-stage.ts';
 import type { Fence } from '../../control/fence/fence.ts';
 import type { Rings } from '../../control/ring/rings.ts';
 import type { OpenPodPorts } from '../../control/telemetry/gateway-state.ts';
@@ -84,7 +84,7 @@ export interface SharedNodeState {
    */
   isInUse(file: string): boolean;
   /** Whether this gateway saw the ring before any of the ring's pods was running. */
-  isRingNew(ring: string): boolean;
+  ringAge(ring: string): RingAge;
   reconcileAll(): void;
 }
 
@@ -444,7 +444,8 @@ export class PodReconciler {
         previousFences: this.#previousFences,
         openJoins: this.#node.inheritedJoins.of(file),
         isStageAnnotated: plan.isStageAnnotated === true,
-        isRingNew: this.#node.isRingNew,
+        // If the kernel has rejected the rules, the app may have been running without a fence for any length of time.
+        ringAge: (ring) => (pod.running && this.#kernelProblem !== undefined ? 'old' : this.#node.ringAge(ring)),
       });
       // By default, an app advertises its pod's first address.
       const families = this.#families.length > 0 ? this.#families : pod.addresses.slice(0, 1).map(familyOf);

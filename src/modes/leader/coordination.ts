@@ -27,6 +27,7 @@ import { readRingLabels, ringLabelsOf } from '../gateway/ring-labels.ts';
 import { UNRESPONSIVE_AFTER_MS } from './collect-reports.ts';
 import { Follower, type FollowerOptions } from './follower.ts';
 import { Leader } from './leader.ts';
+import { mayHaveOutsideMembers } from './outside-members.ts';
 import { digestOf, type RingStatus, readStatus } from './status.ts';
 import { unappliedValues } from './unapplied-values.ts';
 import { WebhookProbe } from './webhook-probe.ts';
@@ -150,10 +151,12 @@ export class Coordination implements GossipRingView {
   }
 
   ringNames(): readonly string[] | undefined {
-    if (!this.#gossipRings.synced()) return undefined;
-    return [...this.#statuses, ...this.#statusesWithoutPods].flatMap(([name, { stages }]) =>
-      stages?.length ? name : [],
-    );
+    return this.#gossipRings.synced() ? [...this.outsideMembersByRing().keys()] : undefined;
+  }
+
+  outsideMembersByRing(): ReadonlyMap<string, boolean> {
+    const withStage = [...this.#statusesWithoutPods, ...this.#statuses].filter(([, { stages }]) => stages?.length);
+    return new Map(withStage.map(([name, status]) => [name, mayHaveOutsideMembers(status)]));
   }
 
   appRecords(): readonly AppRecord[] {
@@ -263,7 +266,7 @@ export class Coordination implements GossipRingView {
       status.release === release &&
       (this.#appRecordsLeaseUid === undefined || status.installation === this.#appRecordsLeaseUid);
     this.#appRecords = [...statuses.values()].filter(isOurs).flatMap(appRecordsOf);
-    const digest = digestOf([settings, this.#appRecords, this.ringNames()]);
+    const digest = digestOf([settings, this.#appRecords, [...this.outsideMembersByRing()]]);
     if (digest !== this.#settings?.digest) {
       this.#settings = { digest, byName: settings };
       this.#options.onSettings();

@@ -102,3 +102,11 @@ export function decideAllowlistStatus({
   if (outside.length > 0) return { outsideMembers: outside.slice(0, OUTSIDE_MEMBERS_MAX) };
   return isKnown ? { needsListing: true } : {};
 }
+
+/**
+ * Whether the ring may have members that are not its pods. Fences learn about unlabelled ones only through the safety
+ * checks, which a ring at `observe` has not passed.
+ */
+export function mayHaveOutsideMembers({ stages = [], needsListing, settings }: RingStatus): boolean {
+  return stages.includes('observe') || needsListing !== true || settings?.['admit'] !== undefined;
+}

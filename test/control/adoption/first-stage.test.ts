@@ -29,7 +29,7 @@ function podWith(change: Partial<PodStart> = {}): PodStart {
     wasPortTaken: false,
     wasNotAdvanced: false,
     isExtraPort: false,
-    isRingNew: false,
+    ringAge: 'old',
     annotatedStage: undefined,
     ...change,
   };
@@ -73,8 +73,11 @@ t.test('a new fence keeps a manual step down, but stays within one stage of its 
 
 t.test('only a new ring starts at the stage that is configured for it', async (t) => {
   const config = { birthStage: 'enforce' } as const;
-  t.equal(start({ pod: podWith({ isRingNew: true }) }, config).stage, 'enforce');
-  t.equal(start({ pod: podWith({ isRingNew: true }), reached: 'accept' }, config).stage, 'accept');
+  t.equal(start({ pod: podWith({ ringAge: 'new' }) }, config).stage, 'enforce');
+  t.equal(start({ pod: podWith({ ringAge: 'new' }), ranUnfenced: true }, config).stage, 'enforce');
+  t.equal(start({ pod: podWith({ ringAge: 'presumably_new' }) }, config).stage, 'enforce');
+  t.equal(start({ pod: podWith({ ringAge: 'presumably_new' }), ranUnfenced: true }, config).stage, 'observe');
+  t.equal(start({ pod: podWith({ ringAge: 'new' }), reached: 'accept' }, config).stage, 'accept');
   t.equal(start({ pod: podWith() }, config).stage, 'observe');
 });
 

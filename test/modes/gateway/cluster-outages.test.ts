@@ -29,6 +29,7 @@ const NO_RINGS: GossipRingView = {
   isListing: () => false,
   ringSettings: () => undefined,
   ringNames: () => undefined,
+  outsideMembersByRing: () => new Map(),
   appRecords: () => [],
 };
 

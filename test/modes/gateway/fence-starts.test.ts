@@ -15,7 +15,7 @@ function podOf(former: Fence): PodStartFacts {
     wasNotAdvanced: false,
     previousFences: [former],
     isStageAnnotated: false,
-    isRingNew: () => false,
+    ringAge: () => 'old',
   };
 }
 

@@ -1,9 +1,7 @@
 import t from 'tap';
 import type { GatewayFile } from '../../../src/inputs/config/gateway-schema.ts';
 import { parseConfig } from '../../../src/inputs/config/load.ts';
-import { type Pod, readPod } from '../../../src/inputs/kubernetes/pod.ts';
-import { isFencedFromStart } from '../../../src/modes/gateway/configured-stage.ts';
-import { planPod } from '../../../src/modes/gateway/plan.ts';
+import { type PodOrigin, planPod } from '../../../src/modes/gateway/plan.ts';
 import { matches } from '../../matches.ts';
 import {
   alertmanagerPod,
@@ -166,11 +164,32 @@ t.test('a written stage is only the goal of a pod in a mesh, which an upgrade ma
   t.strictSame(starts, [[undefined, 'enforce']]);
 });
 
-t.test('a ring that has run in a mesh was not born behind fences', async (t) => {
-  const isBorn = (annotations: Record<string, string>) => {
-    const pod = { ...(readPod(tempoPod({ annotations })) as Pod), running: true };
-    const planned = plan(tempoPod({ annotations }), 'stage: enforce');
-    return isFencedFromStart([{ pod, plan: planned }], true);
-  };
-  t.strictSame([isBorn({}), isBorn({ 'sidecar.istio.io/status': '{}' })], [true, false]);
+interface Birth {
+  spec?: { stage: 'observe' | 'auto' };
+  pod?: object;
+  origin?: PodOrigin;
+  isCoordinated?: boolean;
+}
+
+t.test('a new ring starts at its configured stage, and at accept with auto', async (t) => {
+  const birthStage = (stage: string, { spec, pod = tempoPod(), origin = {}, isCoordinated = true }: Birth = {}) =>
+    planPod(
+      { pod: podOf(pod), namespaceAnnotations: {}, origin },
+      gateway(stage && `stage: ${stage}`),
+      () => spec,
+      isCoordinated,
+    ).fences[0]?.birthStage;
+  const stages = ['', 'observe', 'auto', 'enforce'];
+  t.strictSame(
+    stages.map((stage) => birthStage(stage)),
+    [undefined, 'observe', 'accept', 'enforce'],
+  );
+  t.strictSame(
+    stages.map((stage) => birthStage(stage, { pod: alertmanagerPod(), origin: { hasAppName: true } })),
+    [undefined, 'observe', 'accept', 'accept'],
+    'a known app',
+  );
+  t.equal(birthStage('auto', { spec: { stage: 'observe' } }), 'observe', 'the spec overrides the values');
+  t.equal(birthStage('observe', { spec: { stage: 'auto' } }), 'accept');
+  t.equal(birthStage('auto', { isCoordinated: false }), undefined, 'without GossipRings, no ring is known to be new');
 });

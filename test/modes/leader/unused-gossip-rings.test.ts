@@ -77,3 +77,30 @@ t.test('such a leader deletes an idle object neither early nor late', async (t) 
     t.equal(objects.length, 0, `${errorMs} ms: deleted`);
   }
 });
+
+t.test(
+  'the GossipRing of a ring that has yet to leave observe is kept, so that the ring is not taken for new',
+  async (t) => {
+    for (const [goal, count] of [
+      ['enforce', 1],
+      ['observe', 0],
+    ] as const) {
+      const { objects, lead } = createCluster();
+      const status = {
+        installation: 'ours',
+        observedGeneration: 1,
+        conditions: [],
+        members: 0,
+        fenced: 0,
+        verdict: 'NoPods',
+        stages: ['observe'],
+        goal,
+      };
+      objects[0] = { ...(objects[0] as RingObject), status };
+      const clock = createFakeClock(WALL_MS);
+      lead(clock);
+      await clock.pass(2 * DELETE_AFTER_MS);
+      t.equal(objects.length, count, goal);
+    }
+  },
+);

@@ -40,7 +40,7 @@ t.test('the GossipRing names the node and the module, and the ring advances once
   matches(t, without, {
     members: 3,
     fenced: 2,
-    stage: 'observe',
+    stage: 'accept',
     conditions: [
       { type: 'Ready', status: 'False', reason: 'KernelUnsupported', message },
       { type: 'Isolated', status: 'Unknown' },
