@@ -2,7 +2,7 @@ import t from 'tap';
 import { HarmRecorder, type Run } from './harm-recorder.ts';
 
 function run(name: string): Run {
-  const facts = { node: 'node1', label: '', createdMs: 0, sandboxMs: 0, canWait: true, isFirstSandbox: true };
+  const facts = { node: 'node1', label: '', createdMs: 0, sandboxMs: 0, canWait: true };
   return { name, pod: name, ring: name.replace(/-\d$/, ''), ...facts };
 }
 

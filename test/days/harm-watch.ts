@@ -136,14 +136,13 @@ export class NodeHarmWatch implements Apps {
       sandboxMs: Math.max(createdMs, powerCutMs),
       // The chart is installed without the webhook.
       canWait: false,
-      isFirstSandbox: createdMs > powerCutMs,
     };
   }
 
   /** Of a member that has not answered yet, or of a hash ring instance, only the name is known. It begins with that of the pod. */
   #runOf(name: string): Run {
     const [pod = name, ring = name] = /^(.*?)-\d+(?=-|$)/.exec(name) ?? [];
-    const unknown = { node: '', label: '', createdMs: 0, sandboxMs: 0, canWait: false, isFirstSandbox: true };
+    const unknown = { node: '', label: '', createdMs: 0, sandboxMs: 0, canWait: false };
     return this.#runs.get(name) ?? { name, ring, pod, ...unknown };
   }
 

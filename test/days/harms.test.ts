@@ -11,7 +11,7 @@ function member(pod: string, change: Partial<Member> = {}): Member {
   const { sandboxMs = 0 } = change;
   const ring = pod.replace(/-\d$/, '');
   const times = { createdMs: sandboxMs, sandboxMs };
-  return { ring, pod, node: `node${pod.at(-1)}`, label: '', ...times, canWait: true, isFirstSandbox: true, ...change };
+  return { ring, pod, node: `node${pod.at(-1)}`, label: '', ...times, canWait: true, ...change };
 }
 
 const [A, B, C] = ['logs-1', 'logs-2', 'logs-3'].map((pod) => member(pod)) as [Member, Member, Member];
@@ -87,10 +87,7 @@ t.test('an outage excuses a new app only if it could not wait, and no other memb
   t.notOk(isExcused(harm('foreign', HEIR, A), ...faults));
   t.notOk(isExcused(harm('declared_dead', A, B), ...faults));
   const longOutage = fault('pods_unseen', { node: 'node4' }, 800);
-  t.strictSame(
-    [700, 710].map((atS) => isExcused(harm('outside', waiting, A, atS), longOutage)),
-    [false, true],
-  );
+  t.notOk(isExcused(harm('outside', waiting, A, 710), longOutage), 'the wait has no timeout');
 });
 
 t.test('a gateway that is down excuses only the limits of the kernel fallback', async (t) => {

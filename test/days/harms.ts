@@ -23,10 +23,8 @@ export interface Member {
   /** When its Pod object was created, and when the pod last got a network namespace. */
   readonly createdMs: number;
   readonly sandboxMs: number;
-  /** Whether the webhook runs, and may add its init container to the pod. */
+  /** Whether the webhook ran when the pod was created, and could add its init container. */
   readonly canWait: boolean;
-  /** False after a reboot. */
-  readonly isFirstSandbox: boolean;
 }
 
 /** A `leftover` is a foreign hash ring instance whose heartbeats have ended. */

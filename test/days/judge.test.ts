@@ -30,7 +30,7 @@ function during(kinds: readonly FaultKind[], more: Partial<Circumstances> = {}):
 
 /** The observer lacks `pod`, and both have started before every fault. */
 function gap(observer: string, pod: string): Harm {
-  const facts = { ring: pod.replace(/-\d$/, ''), label: '', createdMs: 0, canWait: true, isFirstSandbox: true };
+  const facts = { ring: pod.replace(/-\d$/, ''), label: '', createdMs: 0, canWait: true };
   return {
     kind: 'outside',
     member: { ...facts, pod, node: 'node2', sandboxMs: -60_000 },

@@ -2,8 +2,6 @@
 
 import type { Fault, FaultKind, Harm, HarmKind, Member, Period } from './harms.ts';
 
-/** How long the init container waits for a fence, at a pod's first start and after a reboot. */
-export const WAIT_MAX_MS = { first: 600_000, later: 60_000 };
 /** How long a ring may take to be whole again, once a fault has ended. */
 const RECOVERY_MS = 60_000;
 /** A gateway needs up to this long to fence a new pod, and to tell the kernel about a new member. */
@@ -92,14 +90,6 @@ export const LIMITS: readonly Limit[] = [
       const periods = exposed.flatMap((one) => unfenced(one, faults));
       return overlaps(periods, touching(oursIn(harm), faults, 'address_reused'));
     },
-  },
-  {
-    name: 'an app without a fence stays cut off if it may have met another ring',
-    page: 'docs/design/diagnosis.md#automatic-return-to-accept',
-    kinds: ['outside'],
-    mayLast: true,
-    periods: ({ member, observer }, { faults }) =>
-      [member, observer].flatMap((one) => overlaps(unfenced(one, faults), touching(one, faults, 'address_reused'))),
   },
   {
     name: 'after a power cut, stripping misses the hash ring instances of unknown pods',
@@ -210,7 +200,7 @@ export const LIMITS: readonly Limit[] = [
 
 /** When the member's app may have run without a fence, and the recovery from that. */
 function unfenced(member: Member, faults: readonly Fault[]): readonly Period[] {
-  const { sandboxMs, createdMs, canWait, isFirstSandbox } = member;
+  const { sandboxMs, createdMs, canWait } = member;
   const outages = touching(member, faults, 'gateway_down', 'pods_unseen').toSorted((a, b) => a.fromMs - b.fromMs);
   let fencedMs = sandboxMs;
   for (const { fromMs, untilMs } of outages)
@@ -218,8 +208,8 @@ function unfenced(member: Member, faults: readonly Fault[]): readonly Period[] {
   const wasAtObserve = touching(member, faults, 'at_observe').some(
     (one) => one.fromMs <= createdMs && createdMs <= one.untilMs,
   );
-  const waitMs = canWait && !wasAtObserve ? WAIT_MAX_MS[isFirstSandbox ? 'first' : 'later'] : 0;
-  return fencedMs > sandboxMs + waitMs ? [withRecovery({ fromMs: sandboxMs + waitMs, untilMs: fencedMs })] : [];
+  const hasWaited = canWait && !wasAtObserve;
+  return !hasWaited && fencedMs > sandboxMs ? [withRecovery({ fromMs: sandboxMs, untilMs: fencedMs })] : [];
 }
 
 function touching(member: Member, faults: readonly Fault[], ...kinds: readonly FaultKind[]): readonly Fault[] {

@@ -22,7 +22,7 @@ export interface LabDns {
   /** How many questions it was asked so far. */
   questions(): number;
   /** What is spawned in `host` from now on asks this server. */
-  use(host: Host): void;
+  use(host: Host, searchDomains?: readonly string[]): void;
   /** Removes what lies outside of the lab; the lab ends the rest. Safe to call twice. */
   close(): void;
 }
@@ -58,11 +58,12 @@ export async function startDns(lab: Lab, name = 'dns', ipv4 = '10.77.0.253'): Pr
       write();
     },
     questions: () => server.lines().filter((line) => line === 'asked').length,
-    use({ namespace }) {
+    use({ namespace }, searchDomains) {
       const dir = join(NETNS_FILES, namespace);
       mkdirSync(dir, { recursive: true });
       written.add(dir);
-      writeFileSync(join(dir, 'resolv.conf'), `nameserver ${ipv4}\noptions timeout:1 attempts:1\n`);
+      const search = searchDomains === undefined ? '' : `search ${searchDomains.join(' ')}\n`;
+      writeFileSync(join(dir, 'resolv.conf'), `nameserver ${ipv4}\n${search}options timeout:1 attempts:1\n`);
     },
     close() {
       for (const dir of written) rmSync(dir, { recursive: true, force: true });

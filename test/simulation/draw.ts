@@ -39,16 +39,23 @@ export const CLUSTER_KINDS: readonly SceneKind[] = [
 const DRAWN_CLOCK_OFFSETS = ['-10', '0', '+10'];
 
 const DRAWN_NODE_COUNTS = ['3', '4', '5', '6'];
-const DRAWN_WAITING = ['all', 'all', 'some', 'some', 'none'];
+const DRAWN_WAITING = ['all', 'all', 'some'];
+const OLDER_RING_SHARE = 0.4;
 
 const NETWORK_ROUND_SHARE = 0.2;
 const CHURN_ROUND_SHARE = 0.25;
+const RELEASE_ROUND_SHARE = 0.15;
 
-/** A scene of `count` operations, after the one that describes the cluster. A longer scene of the same seed begins with the same ones. */
+/** A scene of `count` operations, after those that describe the cluster. A longer scene of the same seed begins with the same ones. */
 export function drawScene(seed: string, count: number): Scene {
   const dice = createDice(seed);
   const words = [dice.pick(DRAWN_NODE_COUNTS), dice.pick(DRAWN_WAITING)];
-  const rounds: Sequence[][] = [[[{ kind: 'cluster', ring: undefined, words }]]];
+  const older = RINGS.filter(() => dice.random() < OLDER_RING_SHARE);
+  const setup: Sequence = [
+    { kind: 'cluster', ring: undefined, words },
+    ...older.map((ring) => ({ kind: 'older', ring, words: [] }) as const),
+  ];
+  const rounds: Sequence[][] = [[setup]];
   for (let left = count; left > 0; ) {
     const round: Sequence[] = [];
     for (const sequence of drawRound(dice)) {
@@ -63,7 +70,20 @@ export function drawScene(seed: string, count: number): Scene {
 function drawRound(dice: Dice): readonly Sequence[] {
   const lot = dice.random();
   if (lot < NETWORK_ROUND_SHARE) return drawNetworkRound(dice);
-  return lot < NETWORK_ROUND_SHARE + CHURN_ROUND_SHARE ? drawChurnRound(dice) : drawStageRound(dice);
+  if (lot < NETWORK_ROUND_SHARE + CHURN_ROUND_SHARE) return drawChurnRound(dice);
+  return lot < 1 - RELEASE_ROUND_SHARE ? drawStageRound(dice) : drawReleaseRound(dice);
+}
+
+/** A ring is installed while the gateways are disturbed, and its pods change before it has reached `enforce`. */
+function drawReleaseRound(dice: Dice): readonly Sequence[] {
+  const { random, pick } = dice;
+  const ring = pick(RINGS);
+  const release = [drawOperation(dice, ['new-release'], ring)];
+  if (random() < 0.6) release.push(drawOperation(dice, pick([MEMBER_KINDS, CLUSTER_KINDS]), ring));
+  const sequences: Sequence[] = [release];
+  if (random() < 0.6) sequences.push([drawOperation(dice, CLUSTER_KINDS, ring)]);
+  if (random() < 0.3) sequences.push([drawOperation(dice, LAG_KINDS, ring)]);
+  return sequences;
 }
 
 /** Pods come and go while the gateways' views of the cluster lag behind, each by a different time. */
@@ -94,7 +114,7 @@ function drawStageRound(dice: Dice): readonly Sequence[] {
   return sequences;
 }
 
-/** A network fault comes mostly without a stage change, so that the judge can tell whether the fault has lowered a stage. */
+/** A network fault comes mostly without a stage change, so that the judge can tell whether a stage went down by itself. */
 function drawNetworkRound(dice: Dice): readonly Sequence[] {
   const { random, pick } = dice;
   const ring = pick(RINGS);

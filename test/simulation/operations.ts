@@ -76,6 +76,21 @@ const ON_MEMBERS = {
   stall: ({ cluster }, ring, words) => stall(cluster, ring, words),
 
   'join-node': joinNode,
+
+  /** `playScene` has removed the former release before the round. */
+  async 'new-release'({ cluster, undos }, ring, [manner]) {
+    if (ring.size > 0) return;
+    if (manner === 'dialled') {
+      const foreign = ring.createForeignPod(ring.name, cluster.world.gateway('1').node, 'persistent');
+      undos.push(() => foreign.crash());
+      cluster.faults.forRound({ kind: 'address_reused', ring: ring.name });
+      await foreign.start();
+    }
+    await cluster.startRing(ring.name);
+  },
+
+  /** `playScene` has applied it before the cluster started. */
+  async older() {},
 } satisfies Record<string, RingOperation>;
 
 const ON_A_STAGE = {
@@ -214,8 +229,9 @@ const ON_THE_CLUSTER: Record<
     cluster.world.gateway(node).node.clockOffsetMs = Number(seconds) * 1_000;
   },
 
-  /** Stops the gateways for good, and removes their rules. */
+  /** Stops the gateways for good, and removes their rules and the webhook. */
   async uninstall({ cluster }) {
+    cluster.world.hasWebhook = false;
     for (const gateway of cluster.world.gateways) {
       await gateway.deletePod();
       for (const { sandbox } of gateway.node.pods.values()) if (sandbox !== undefined) sandbox.hasRules = false;

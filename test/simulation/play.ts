@@ -2,11 +2,12 @@
 
 import { createHash } from 'node:crypto';
 import { highestOf, type Stage } from '../../src/core/policy/stage.ts';
+import type { RingName } from '../days/draw.ts';
 import type { HarmRecorder } from '../days/harm-recorder.ts';
 import { judgeHarms, mustEnd } from '../days/harms.ts';
 import { type Circumstances, falseAlarmsIn, has, isSpoilt, judge, readyOf, remedyIn } from '../days/judge.ts';
 import { AllowanceWatch } from './allowance-watch.ts';
-import { Cluster } from './cluster.ts';
+import { Cluster, SETTLE_MS } from './cluster.ts';
 import { HarmWatch } from './harm-watch.ts';
 import { judgeStages, keepsOutObservingMember, needsLowerStage } from './judge.ts';
 import { type LogLine, World } from './model/world.ts';
@@ -14,7 +15,7 @@ import { perform } from './operations.ts';
 import { ReportWatch } from './report-watch.ts';
 import type { SimulatedRing } from './ring.ts';
 import { RoundState } from './round.ts';
-import { printSceneRound, type Scene, type SceneRound } from './scene.ts';
+import { printSceneRound, RINGS, type Scene, type SceneKind, type SceneRound } from './scene.ts';
 import { runStageCommand } from './stage-command.ts';
 
 const POLL_MS = 2_500;
@@ -22,9 +23,7 @@ const POLL_MS = 2_500;
 const STEADY_MS = 15_000;
 /** A ring with an excused gap is watched for longer, because it may only be slow. */
 const STEADY_BROKEN_MS = 45_000;
-/** An unlabelled frame can block the step to `enforce` for all of `memory.window`, which is ten minutes. */
-const SETTLE_MS = 780_000;
-/** The same while a gateway is down, when only the members are judged. The longest promise is that `auto` makes a ring whole within two minutes. */
+/** How long a ring may take to settle while a gateway is down. Only the members are judged then. */
 const SETTLE_MEMBERS_MS = 130_000;
 
 /** The numbers of the pods that cannot wait for their fences, if only some can. */
@@ -57,9 +56,10 @@ export async function playScene(scene: Scene, seed: string): Promise<Outcome> {
       const allowances = new AllowanceWatch(world);
       allowances.start();
       harmWatch.start();
-      await cluster.start();
+      await cluster.start(RINGS, ringsOf(scene.flat(), 'older'));
       for (const round of scene) {
         played.push(round);
+        await cluster.removeRings(ringsOf(round, 'new-release'));
         const found = await new RoundPlayer(cluster, round, harms).play();
         const judged = judgeHarms(harms.take(), cluster.faults.all);
         faults.push(...allowances.faults, ...judged.faults, ...found);
@@ -84,6 +84,11 @@ function clusterFor(scene: Scene): Cluster {
   return new Cluster(world, waiting === 'some' ? SMALL_PODS : []);
 }
 
+/** The rings that these sequences apply such an operation to. */
+function ringsOf(sequences: SceneRound, wanted: SceneKind): readonly RingName[] {
+  return [...new Set(sequences.flat().flatMap(({ kind, ring }) => (kind === wanted && ring) || []))];
+}
+
 async function prepareNextRound(cluster: Cluster, harms: HarmRecorder): Promise<void> {
   const { world, rings } = cluster;
   for (const ring of rings) ring.model.settle(highestOf(ring.fences().map(({ stage }) => stage)));
@@ -93,8 +98,6 @@ async function prepareNextRound(cluster: Cluster, harms: HarmRecorder): Promise<
     const beforeMs = world.nowMs;
     await cluster.renew(spoilt);
     harms.forget(spoilt, beforeMs);
-    // A new ring starts at `enforce`, and then goes down to its configured stage. That is no part of the next round.
-    await world.sleep(STEADY_MS);
   }
   cluster.faults.endRound();
 }

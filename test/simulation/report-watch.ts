@@ -8,15 +8,15 @@ import type { AppPod } from './model/pod.ts';
 import type { SimulatedProcess } from './model/process.ts';
 import { judgeReports, REPORTED_WITHIN_MS, type Report } from './report-judge.ts';
 import type { SimulatedRing } from './ring.ts';
-import { NETWORK_KINDS, type SceneKind, type SceneRound, STAGE_KINDS } from './scene.ts';
+import { type SceneKind, type SceneRound, STAGE_KINDS } from './scene.ts';
 import { hasLasted, judgeSignals } from './signal-judge.ts';
 
 /** As often as the leader asks the gateways. */
 const SAMPLE_MS = 5_000;
 const REPORT_LAG_MS = 6 * SAMPLE_MS;
 
-/** These can lower a ring's stage, or leave a new member without a fence, for which `auto` lowers it. */
-const LOWERING_KINDS: readonly SceneKind[] = [...STAGE_KINDS, 'lose-image', 'join-node'];
+/** These can cut a member off, by changing a stage or by leaving a new member without a fence. */
+const CUTTING_KINDS: readonly SceneKind[] = [...STAGE_KINDS, 'lose-image', 'join-node'];
 
 /** These can keep a gateway from reporting, or make a fence reject the ring's own members, for more than a moment. */
 const TAMPERING_KINDS: readonly SceneKind[] = [
@@ -70,7 +70,7 @@ export class ReportWatch {
         symptoms: ring.symptoms,
         block: ring.lastBlock,
         gatewaysUpSinceMs: this.#gatewaysUpSinceMs,
-        mayCutOff: this.#has(ring, LOWERING_KINDS),
+        mayCutOff: this.#has(ring, CUTTING_KINDS),
       };
       const faults = [
         ...judgeReports(moment),
@@ -134,15 +134,15 @@ export class ReportWatch {
     return problems;
   }
 
-  /** A network fault must not lower a stage, even briefly. A new ring starts at `enforce`, and may still be on its way down to its configured stage. */
+  /** Ringfence never lowers a stage by itself, even briefly. */
   #loweredStages(ring: SimulatedRing): readonly string[] {
-    if (!this.#has(ring, NETWORK_KINDS) || this.#has(ring, LOWERING_KINDS)) return [];
+    if (this.#has(ring, STAGE_KINDS)) return [];
     const { lowest } = ring.model.allowedStages(true);
     return ring.fences().flatMap(({ pod, stage }) => {
       const before = this.#stages.get(pod) ?? stage;
       this.#stages.set(pod, stage);
       const wasLowered = isBelow(stage, before) && isBelow(stage, lowest);
-      return wasLowered ? `STAGE: a network fault took ${pod.spec.name} from ${before} to ${stage}` : [];
+      return wasLowered ? `STAGE: ${pod.spec.name} went from ${before} to ${stage}, although nobody asked for it` : [];
     });
   }
 

@@ -18,6 +18,7 @@ const STAGE_ANNOTATION = 'ringfence.dev/stage';
 /** As `minReadySeconds`. */
 const READY_MS = 2_000;
 const REJOIN_INTERVAL_MS = 15_000;
+const PERSISTENT_JOIN_MS = 2_000;
 
 export interface FenceView {
   readonly pod: AppPod;
@@ -68,7 +69,7 @@ export class SimulatedRing {
     return this.#indicesAt(this.size);
   }
 
-  /** Starts the ring at `enforce`, which saves the time of the first steps. */
+  /** Starts the ring at `enforce`, for a scene that is not about the first steps. Users do not start rings this way. */
   async create(): Promise<void> {
     this.annotateNamespace('enforce');
     await this.#world.sleep(100);
@@ -132,12 +133,13 @@ export class SimulatedRing {
     return this.groups.map((group) => this.#createPod(group, index));
   }
 
-  /** Creates the pod of another ring, which the gateways do not select. One that is not quiet tries to join `group`. */
+  /** Creates the pod of another ring, which the gateways do not select. One that is not quiet tries to join `group`, and a persistent one never stops. */
   createForeignPod(group: string, node: ClusterNode, manner: string, label?: string): AppPod {
     const foreignGroup = `heir-of-${group}`;
     const app = {
       label: label ?? this.#foreignLabel(group, manner),
       resolvePeers: () => (manner === 'quiet' ? [] : this.#addressesOf(group)),
+      rejoinIntervalMs: manner === 'persistent' ? PERSISTENT_JOIN_MS : undefined,
       onMemberEvent() {},
     };
     const name = `${foreignGroup}-${this.#world.api.version}`;

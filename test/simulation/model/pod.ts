@@ -48,9 +48,10 @@ export class AppPod {
   /** Whether its init container is waiting for a fence. */
   isWaiting = false;
   readonly #createdMs: number;
+  /** For the judge, so it does not depend on what the webhook has decided. */
+  readonly #canWait: boolean;
   readonly #waitsForFence: boolean;
   #sandboxMs = 0;
-  #sandboxes = 0;
   /** Its init container or its app. */
   #process: SimulatedProcess | undefined;
 
@@ -65,6 +66,7 @@ export class AppPod {
     const containers = [{ name: 'app', ports: [{ name: 'gossip', containerPort: GOSSIP_PORT }], ...resources }];
     const object = { metadata, spec: { nodeName: node.name, containers }, status: { phase: 'Pending' } };
     const admitted = admitPod(node.world, object);
+    this.#canWait = node.world.hasWebhook && !spec.hasLowMemoryLimit;
     this.#waitsForFence = admitted !== object;
     this.#createdMs = node.world.nowMs;
     this.uid = node.world.api.create('pods', admitted).metadata.uid as string;
@@ -167,7 +169,6 @@ export class AppPod {
     const sandbox = new Sandbox(world.network, address, this.node);
     this.sandbox = sandbox;
     this.#sandboxMs = world.nowMs;
-    this.#sandboxes++;
     this.addresses.add(address);
     world.addressOwners.set(address, [...(world.addressOwners.get(address) ?? []), this]);
     this.node.addPod(this);
@@ -244,8 +245,7 @@ export class AppPod {
       label,
       createdMs: this.#createdMs,
       sandboxMs: this.#sandboxMs,
-      canWait: world.hasWebhook && !this.spec.hasLowMemoryLimit,
-      isFirstSandbox: this.#sandboxes === 1,
+      canWait: this.#canWait,
     };
     world.appRuns.set(name, run);
     return run;
