@@ -50,7 +50,7 @@ async function assertAwaited(t: Test, cluster: Cluster): Promise<void> {
   const logOf = (pod: string) => cluster.run('kubectl', 'logs', '-n', NAMESPACE, pod, '-c', 'ringfence-await');
   const logs = await Promise.all(waiting.map(logOf));
   t.strictSame(
-    logs.filter((log) => !/^Waiting up to .*\n$/.test(log)),
+    logs.filter((log) => !log.startsWith('Waiting ') || log.includes('starts without a fence')),
     [],
     'no wait has timed out',
   );

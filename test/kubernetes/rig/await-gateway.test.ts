@@ -6,6 +6,8 @@ import type { AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
 import t from 'tap';
 import { parseConfig } from '../../../src/inputs/config/load.ts';
+import { listOf } from '../../../src/inputs/kubernetes/fields.ts';
+import { readLimitRange } from '../../../src/inputs/kubernetes/limit-range.ts';
 import { matchesSelector } from '../../../src/inputs/kubernetes/selector.ts';
 import { awaitGatewayPatch } from '../../../src/modes/webhook/await-gateway.ts';
 import { type NewPod, readReview, reviewResponse } from '../../../src/modes/webhook/review.ts';
@@ -21,7 +23,7 @@ const REGISTRATIONS = '/apis/admissionregistration.k8s.io/v1/mutatingwebhookconf
 const TRACES = '/api/v1/namespaces/traces';
 const POLICY = {
   image: 'ringfence:1',
-  awaitTimeout: '10m',
+  awaitService: 'ringfence-await.ringfence.svc',
   imagePullSecrets: [],
   gateway: parseConfig('gateway: {}', 'g.yaml', {}).gateway,
 } as const;
@@ -39,9 +41,11 @@ t.test('the wait on an API server', { skip }, async (t) => {
   const webhook = createServer(authority.issue('webhook', ['127.0.0.1']), async (request, response) => {
     asked.push(Number.parseInt(request.url?.slice(1) ?? '', 10));
     const { uid, pod } = readReview(await text(request)) as { uid: string; pod: NewPod };
+    const { items } = await call('GET', '/api/v1/limitranges');
+    const limitRanges = listOf(items).flatMap((one) => readLimitRange(one) ?? []);
     const patch = awaitGatewayPatch(
       pod,
-      { mode: 'always', namespace: { uid, name: 'traces', labels: {}, annotations: {} }, gossipRings: [] },
+      { mode: 'always', namespace: { uid, name: 'traces', labels: {}, annotations: {} }, gossipRings: [], limitRanges },
       POLICY,
     );
     response
@@ -123,6 +127,35 @@ t.test('the wait on an API server', { skip }, async (t) => {
       t.equal(await isAsked(member(undefined, { imagePullSecrets: [{ name: 'other' }] })), version === '1.34.0');
       t.equal(await isAsked(member(undefined, always)), false);
     }
+  });
+
+  await t.test('the wait requests little, and changes neither the admission nor the QoS class of a pod', async (t) => {
+    await register({});
+    const [large, larger] = [
+      { cpu: '1', memory: '1Gi' },
+      { cpu: '2', memory: '2Gi' },
+    ];
+    const admitted = async (requests: object, limits: object): Promise<unknown[]> => {
+      const { spec, status } = await tryPod(
+        member(undefined, { containers: [{ ...APP, resources: { requests, limits } }] }),
+      );
+      return [status.qosClass, spec.initContainers[0].resources.requests];
+    };
+    t.strictSame(await admitted({}, {}), ['BestEffort', undefined]);
+    t.strictSame(await admitted(large, larger), ['Burstable', { cpu: '10m', memory: '32Mi' }]);
+    t.strictSame(await admitted(large, large), ['Guaranteed', { cpu: '200m', memory: '128Mi' }]);
+    const limits = [{ type: 'Container', min: { cpu: '300m' }, maxLimitRequestRatio: { memory: '2' } }];
+    await call('POST', `${TRACES}/limitranges`, { metadata: { name: 'floor' }, spec: { limits } });
+    await until('the LimitRange', () =>
+      tryPod(labelled({})).then(
+        () => false,
+        () => true,
+      ),
+    );
+    t.strictSame(await admitted(large, larger), ['Burstable', { cpu: '300m', memory: '1Gi' }]);
+    t.strictSame(await admitted(large, large), ['Guaranteed', { cpu: '300m', memory: '128Mi' }]);
+    await call('DELETE', `${TRACES}/limitranges/floor`);
+    await until('its deletion', () => tryPod(labelled({})).then(Boolean, () => false));
   });
 
   await t.test('a LimitRange and a quota that just admit the app admit the wait', async (t) => {

@@ -112,7 +112,12 @@ async function startWithoutGossip(t: Test, cluster: Cluster): Promise<void> {
     await cluster.apply([podOf('copy', {}, { initContainers, containers, volumes })]);
     await kubectl('wait', '--for=condition=Ready', 'pod/sibling', 'pod/copy', '--timeout=120s');
     for (const pod of ['sibling', 'copy'])
-      matches(t, await kubectl('logs', pod, '-c', 'ringfence-await'), /^Waiting up to 10m .*\n$/, `${pod} is released`);
+      matches(
+        t,
+        await kubectl('logs', pod, '-c', 'ringfence-await'),
+        /^Waiting for .*\n(Ringfence is installed.*\n)?$/,
+        `${pod} is released`,
+      );
     await kubectl('delete', 'pod/sibling', 'pod/copy');
   });
 }
