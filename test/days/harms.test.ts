@@ -138,7 +138,7 @@ t.test('a harm may last only while its cause does, and only if no fix can end it
   t.notOk(mayLast(fault('gateway_down', { node: A.node })), 'the gateway is back');
   const unfenced = fault('gateway_down', { node: newcomer.node }, NEVER);
   t.notOk(mayLast(unfenced), 'a lower stage lets the member in');
-  t.ok(mayLast(unfenced, fault('address_reused', {}, NEVER)), 'that could merge two rings');
+  t.notOk(mayLast(unfenced, fault('address_reused', {}, NEVER)), 'a reused address does not change that');
   for (const kind of ['tls', 'stages_apart'] as const) t.notOk(mayLast(fault(kind, {}, NEVER)), kind);
   const inTwin = (pod: string) => harm('outside', member(pod), member('twin-logs-1'), 110, NEVER);
   t.equal(mustEnd('logs', [gap, inTwin('twin-logs-4')], []).length, 0);

@@ -84,16 +84,9 @@ t.test('a remedy is followed only for an allowed loss that is called cut off', a
   const atAuto = sight(BROKEN, 'CutOff', { configured: { stage: 'auto', source: 'spec' } });
   t.equal(needs(cutOff, withLoss(['gateway_down'])), true);
   t.equal(needs(atAuto, withLoss(['tls'])), true);
-  t.equal(needs(atAuto, withLoss(['gateway_down'])), false, 'auto steps down by itself');
+  t.equal(needs(atAuto, withLoss(['gateway_down'])), true, 'auto never lowers a stage');
   t.equal(needs(cutOff, withLoss(['stages_apart'])), true);
   t.equal(needs(cutOff, withLoss(['stages_apart'], true)), false);
-  const conditions =
-    atAuto.status?.conditions.map((one) => ({ ...one, message: 'cut off: "ringfence stage observe"' })) ?? [];
-  t.equal(
-    needs(sight(BROKEN, 'CutOff', { ...atAuto.status, conditions }), withLoss(['gateway_down'])),
-    true,
-    'but not to observe',
-  );
   t.equal(needs(cutOff, withLoss()), false);
   t.equal(needs(sight(BROKEN, 'Unsure'), withLoss(['gateway_down'])), false);
 });

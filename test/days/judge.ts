@@ -58,7 +58,7 @@ export interface Judgement {
   readonly isWhole: boolean;
   /** The ring has lost a member because of its fences, and does not say "cut off". */
   readonly isLossUntold: boolean;
-  /** The loss is an allowed one, the ring says "cut off", and it is not for `auto` to end it. */
+  /** The loss is an allowed one, and the ring says "cut off". */
   readonly needsRemedy: boolean;
 }
 
@@ -89,10 +89,7 @@ export function judge(sight: Sight, circumstances: Circumstances): Judgement {
   if (isCutOff && (ready?.status !== 'False' || ready.reason !== 'CutOff' || !ready.message.includes('cut off')))
     faults.push(`VERDICT: it is CutOff, but Ready is ${ready?.status} (${ready?.reason}): ${ready?.message}`);
 
-  const isAuto = status?.configured?.stage === 'auto' && status.heldAt === undefined;
-  // It stops at accept, which does not help where the fences replace the app's own label.
-  const stepsDown = isAuto && remedyIn(ready?.message ?? '')?.command?.[1] !== 'observe';
-  const needsHelp = has(circumstances, 'stages_apart') || (has(circumstances, 'gateway_down') && !stepsDown);
+  const needsHelp = has(circumstances, 'stages_apart') || has(circumstances, 'gateway_down');
   const isAllowed = has(circumstances, 'tls') || (needsHelp && !circumstances.isUndone);
   return {
     faults,

@@ -21,7 +21,7 @@ export interface Limit {
   /** Where the manual states it. Undefined if the harm also happens without Ringfence. */
   readonly page: string | undefined;
   readonly kinds: readonly HarmKind[];
-  /** Whether the harm may last as long as its cause. If not, `auto` or the fix that the status suggests must end it. */
+  /** Whether the harm may last as long as its cause. If not, the fix that the status suggests must end it. */
   readonly mayLast: boolean;
   periods(harm: Harm, facts: Facts): readonly Period[];
 }
