@@ -509,6 +509,15 @@ groups:
           summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: The traffic on the fenced port is not memberlist gossip. For example, Alloy gossips over HTTP/2."
           description: Run `ringfence status` for the details. Move the fence to the app's memberlist port, or remove it. At accept or higher, it rejects this traffic.
           runbook_url: docs/oncall/findings.md#ringfencenotgossip
+      - alert: RingfenceJoinRejected
+        expr: max by (cluster, ring, code) (ringfence_finding{code=~"join_rejected"})
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: The app tries to join another release, or an address outside the allowlist."
+          description: Run `ringfence status` for the details. Allow the join as the message says, or correct the app's join addresses.
+          runbook_url: docs/oncall/findings.md#ringfencejoinrejected
       - alert: RingfenceSeveralRings
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"several_rings"})
         for: 15m

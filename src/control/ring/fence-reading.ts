@@ -39,6 +39,8 @@ export interface FenceReading {
   /** The gossip port at which other members reach the fence's app. */
   readonly port: number;
   readonly startedMs: number;
+  /** Whether the app was already running when the fence started. */
+  readonly foundRunning: boolean;
   readonly stage: Stage;
   readonly stageSinceMs: number;
   /** Whether the fence's stage is not known yet. */
@@ -128,6 +130,7 @@ export function readFence(fence: FenceState, nowMs: number): FenceReading {
     isPortUnconfirmed: isPortUnconfirmed(fence),
     port: fence.adoption.own.port,
     startedMs: situation.watchedSinceMs,
+    foundRunning: fence.env.foundRunning === true,
     stage: machine.stage(),
     stageSinceMs: machine.sinceMs(),
     starting: machine.starting(),

@@ -6,9 +6,9 @@ import type { Rings } from '../../control/ring/rings.ts';
 import { clusterRings, type GatewayState } from '../../control/telemetry/gateway-state.ts';
 import { type Finding, found, ranked, withoutHidden, withoutHiddenByLeader } from './finding.ts';
 import { type FenceSurroundings, fencesFindings } from './of-fence.ts';
+import { rejectedJoinFindings } from './of-joins.ts';
 import { partitionFindings } from './of-partitions.ts';
 import { unfencedPortFindings } from './of-ports.ts';
-import { refusedReleases } from './of-releases.ts';
 import { gossipFindings } from './of-ring.ts';
 import { type RingReading, readingOf } from './reading.ts';
 import { assessHealth, type RingHealth } from './signals/assess.ts';
@@ -45,7 +45,7 @@ export function ringHealth(ring: Pick<Ring, 'fences'>, report: RingReport, sourc
   const detected = ranked([
     ...gossipFindings(reading),
     ...partitionFindings(reading),
-    ...refusedReleases(reading),
+    ...rejectedJoinFindings(reading, sources.gateway && ring.fences[0]?.env.pods),
     ...unfencedPortFindings(reading.unfencedPorts()),
     ...withoutForeignSenders(fencesFindings(ring.fences, report.marks, sources), reading),
   ]);

@@ -155,6 +155,11 @@ const SAMPLES: { readonly [Code in FindingCode]: readonly FactsOf<Code>[] } = {
     { who: 'vm-1 10.7.0.1', frames: 12, spanMs: 5_000, more: 2 },
   ],
   admission_stale: [`DNS name ${DETAIL}`],
+  join_rejected: [
+    { ring, who: ['10.9.0.1', '10.9.0.2'], target: { kind: 'ring', name: 'tempo-old.prod' } },
+    { ring, who: ['10.9.0.1'], target: { kind: 'service', name: 'prod/tempo-old-gossip-ring' } },
+    { ring, who: ['192.0.2.7'], target: { kind: 'address' } },
+  ],
   release_refused: [{ ring, release: 'tempo-new.prod' }],
   not_admitted: [DETAIL],
   not_protected: ['observe', 'accept'],

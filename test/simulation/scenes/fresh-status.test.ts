@@ -94,7 +94,7 @@ t.test('the GossipRing identifies the pods that run now', async (t) => {
 
 t.test('a member without a fence does not lower its ring, and rejoins when its gateway runs', async (t) => {
   const stages = new Set<unknown>();
-  const said = { cutOff: '', fenced: '' };
+  const said = { cutOff: '', fenced: '', gaps: 'unknown' };
   await play('no way back', async (world, ring) => {
     const gateway = world.gateway('2');
     await gateway.deletePod();
@@ -108,8 +108,9 @@ t.test('a member without a fence does not lower its ring, and rejoins when its g
     await gateway.startContainer();
     await world.sleep(60 * SECOND_MS);
     said.fenced = ring.status()?.verdict ?? '';
-    t.strictSame(gapsIn(ring.look().fenced, 0), []);
+    said.gaps = gapsIn(ring.look().fenced, 0).join();
   });
+  t.equal(said.gaps, '');
   t.strictSame([...stages], ['enforce']);
   matches(t, said, { cutOff: /is cut off/, fenced: 'Isolated' });
 });
