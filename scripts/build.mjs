@@ -16,6 +16,7 @@ const { metafile } = await build({
     cli: 'src/commands/cli/main.ts',
     plugin: 'src/commands/plugin/main.ts',
     'engine-worker': 'src/proxy/transparent/thread/worker.ts',
+    'self-signed': 'src/modes/webhook/self-signed.ts',
   },
   outdir: 'dist',
   bundle: true,
@@ -23,6 +24,7 @@ const { metafile } = await build({
   platform: 'node',
   target: 'node20',
   external: ['koffi'],
+  plugins: [{ name: 'self-signed', setup: loadSelfSignedSeparately }],
   // An import() of koffi would load the loader of ECMAScript modules into both threads.
   supported: { 'dynamic-import': false },
   // Names stay: they stand in what a crash logs.
@@ -49,6 +51,11 @@ const check = await readFile(`${root}scripts/node-version.cjs`, 'utf8');
 for (const [launcher, bundle] of Object.entries({ 'ringfence.js': 'cli.js', 'kubectl-ringfence.js': 'plugin.js' })) {
   await writeFile(`${root}dist/${launcher}`, `#!/usr/bin/env node\n${check}require('./${bundle}');\n`);
   await chmod(`${root}dist/${launcher}`, 0o755);
+}
+
+/** Only the webhook needs the X.509 library. In cli.js, every fence would parse it and keep its text in memory. */
+function loadSelfSignedSeparately({ onResolve }) {
+  onResolve({ filter: /^\.\/self-signed\.ts$/ }, () => ({ path: './self-signed.js', external: true }));
 }
 
 /** Writes the page's files compressed, as src/report/admin/page.ts sends them. Gives esbuild's record of what went into them. */

@@ -33,7 +33,7 @@ webhook:
   # netAdmin: true
   # If a pod has no allowlist, allow the pods of its ring. Its ServiceAccount needs a Role to list and watch pods.
   admitPods: false
-  # Without cert-manager, the chart generates a certificate and keeps it across upgrades.
+  # Without cert-manager, each replica creates and renews its own certificate.
   # With cert-manager but no issuerRef, cert-manager creates a CA for the webhook.
   certManager: { enabled: false, issuerRef: {} }
   replicas: 2
@@ -44,6 +44,7 @@ webhook:
     # requests: { cpu: 20m, memory: 96Mi }
     limits: { memory: 512Mi }
   nodeSelector: { kubernetes.io/os: linux }
+  # If this is empty, the replicas tolerate the same taints as cluster DNS, and those that the gateways' `tolerations` name by key.
   tolerations: []
   priorityClassName: ""
 
@@ -61,7 +62,7 @@ image:
 imagePullSecrets: []
 
 # The Secret with the token that gateways use to sign their reports and to change each other's stages.
-# If `secret` is empty, the chart generates a token, and regenerates it whenever it cannot read the existing Secret.
+# If `secret` is empty, the chart creates the Secret. If the chart is rendered without a cluster, the gateways generate the token.
 # Running gateways pick up a changed token within seconds.
 writeToken: { secret: "", key: token }
 

@@ -6,5 +6,5 @@ podAnnotations:
   ringfence.dev/port: "9094"
   # The ring's headless Service. If the release name lacks "alertmanager", the chart calls it RELEASE-alertmanager-headless.
   ringfence.dev/admit-dns: "{app.kubernetes.io/instance}-headless.{namespace}.svc"
-  # The fences stay at observe until you set this.
-  # ringfence.dev/stage: auto
+  # Advances to enforce as soon as that is safe. For a dry run, set observe.
+  ringfence.dev/stage: auto

@@ -4,8 +4,8 @@ loki:
   podAnnotations:
     # The ring's headless Service. If the release name lacks "loki", the chart calls it RELEASE-loki-memberlist.
     ringfence.dev/admit-dns: "{app.kubernetes.io/instance}-memberlist.{namespace}.svc"
-    # The fences stay at observe until you set this.
-    # ringfence.dev/stage: auto
+    # Advances to enforce as soon as that is safe. For a dry run, set observe.
+    ringfence.dev/stage: auto
 memberlist:
   service:
     # A pod gossips before it is ready, so DNS must list it that early.

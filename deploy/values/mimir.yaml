@@ -4,5 +4,5 @@ global:
   podAnnotations:
     # The ring's headless Service. If the release name lacks "mimir", the chart calls it RELEASE-mimir-gossip-ring.
     ringfence.dev/admit-dns: "{app.kubernetes.io/instance}-gossip-ring.{namespace}.svc"
-    # The fences stay at observe until you set this.
-    # ringfence.dev/stage: auto
+    # Advances to enforce as soon as that is safe. For a dry run, set observe.
+    ringfence.dev/stage: auto

@@ -16,10 +16,6 @@ spec:
       releaseName: ringfence
       valuesObject:
         image: { registry: registry.example, tag: 0.5.0 }
-        # Argo CD cannot read the existing Secret, so the chart would generate a new token on every render.
-        writeToken: { secret: ringfence-token }
-        # Makes apps wait for their fences. For the same reason, the webhook's certificate must come from cert-manager.
-        webhook: { awaitGateway: auto, certManager: { enabled: true } }
   destination:
     server: https://kubernetes.default.svc
     namespace: ringfence

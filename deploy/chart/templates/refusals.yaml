@@ -2,6 +2,12 @@
 {{- fail "enabled=false has an effect only as the `condition` of this dependency in a parent's Chart.yaml" }}
 {{- end }}
 
+{{- /* --reuse-values keeps a pinned tag. The replicas would crash, and the rings would advance although no pod waits. */}}
+{{- $hasOwnCertificate := and (include "ringfence.has-webhook" .) (not .Values.webhook.certManager.enabled) }}
+{{- if and $hasOwnCertificate (not .Values.image.digest) (regexMatch `^v?0\.[1-4]\.\d+$` .Values.image.tag) }}
+{{- fail (printf "image.tag=%s is too old for this chart: its webhook cannot create a certificate. Push the new image, and set image.tag=%s" .Values.image.tag .Chart.AppVersion) }}
+{{- end }}
+
 {{- /* The gateways that this release currently runs. */}}
 {{- $running := list }}
 {{- range (lookup "apps/v1" "DaemonSet" .Release.Namespace "").items }}

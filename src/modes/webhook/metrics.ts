@@ -21,8 +21,8 @@ export interface WebhookState {
 }
 
 /**
- * The webhook reports a finding if its certificate expires within this time. cert-manager renews a certificate before
- * that point.
+ * The webhook reports a finding if its certificate expires within this time. Both the webhook and cert-manager renew a
+ * certificate before that point.
  */
 const EXPIRY_WARNING_MS = 7 * 24 * 3_600_000;
 

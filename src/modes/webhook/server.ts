@@ -47,13 +47,24 @@ const HTTP_OPTIONS = {
 /** Request handlers, keyed by method and path, such as `GET /healthz`. */
 export type Routes = Readonly<Record<string, (body: string) => AdminResponse | Promise<AdminResponse>>>;
 
+export type ServingCertificate = Pick<Certificates, 'contents' | 'certificate'>;
+
+export interface CertificateSource {
+  /** Returns the certificate and key for the next connection. */
+  value(): ServingCertificate;
+  /** Returns why the API server would reject the certificate, if that is known. */
+  whyNotReady(): string | undefined;
+  start(): void;
+  stop(): void;
+}
+
 interface ListenerOptions {
   /** The listener's name in error messages. */
   readonly name: string;
   readonly address: Endpoint;
   readonly routes: Routes;
   /** Returns the certificate and key for the next connection. If omitted, the listener uses plain HTTP. */
-  readonly certificates?: () => Certificates;
+  readonly certificates?: () => ServingCertificate;
   /** Called for each error status and failed TLS handshake. */
   readonly onFailure?: (why: string) => void;
 }
@@ -112,9 +123,9 @@ export async function startListener({
   };
 }
 
-function createRotatingServer(certificates: () => Certificates, onFailure: (why: string) => void): TlsServer {
+function createRotatingServer(certificates: () => ServingCertificate, onFailure: (why: string) => void): TlsServer {
   const server = createTlsServer({ ...HTTP_OPTIONS, handshakeTimeout: REQUEST_TIMEOUT_MS });
-  let used: Certificates | undefined;
+  let used: ServingCertificate | undefined;
   // Install a renewed certificate just before each handshake. SNICallback cannot do this, because a client that dials
   // an IP address sends no server name.
   server.prependListener('connection', () => {

@@ -3,7 +3,7 @@
 import { SYSTEM_CLOCK } from '../../base/process/clock.ts';
 import { oneLine } from '../../base/process/exit.ts';
 import type { Log } from '../../control/telemetry/log/log.ts';
-import { notAfter, watchCertificates } from '../../inputs/config/secrets/certificates.ts';
+import { notAfter } from '../../inputs/config/secrets/certificates.ts';
 import type { KubernetesApi } from '../../inputs/kubernetes/api.ts';
 import { createLimitRangeWatch } from '../../inputs/kubernetes/limit-range.ts';
 import type { Endpoint } from '../../proxy/contract.ts';
@@ -16,13 +16,12 @@ import { createGossipRingLookup, type GossipRingLookup } from './gossip-rings.ts
 import { createWebhookMetrics, type WebhookState } from './metrics.ts';
 import { createNamespaceLookup, type NamespaceLookup } from './namespaces.ts';
 import { type NewPod, type ReviewDecision, readReview, reviewResponse } from './review.ts';
-import { HttpError, type Routes, startListener, type WebhookListener } from './server.ts';
+import { type CertificateSource, HttpError, type Routes, startListener, type WebhookListener } from './server.ts';
 
 export interface WebhookOptions {
   readonly listen: Endpoint;
   readonly adminAddress: Endpoint;
-  readonly certFile: string;
-  readonly keyFile: string;
+  readonly certificates: CertificateSource;
   /** Returns the current policy. The gateways' settings can change while the webhook runs. */
   policy(): Policy & AwaitPolicy;
   readonly api: KubernetesApi;
@@ -33,12 +32,9 @@ export interface Webhook extends WebhookListener {
   readonly adminAddress: Endpoint;
 }
 
-/** Starts the webhook. Rejects with a FileError or an AdminStartError. */
+/** Starts the webhook. Rejects with an AdminStartError. */
 export async function startWebhook(options: WebhookOptions): Promise<Webhook> {
-  const { certFile, keyFile, api, log } = options;
-  const certificates = await watchCertificates({ certFile, keyFile, caFile: '' }, Date.now, ({ code, message }) =>
-    log[code === 'tls_files_bad' ? 'warn' : 'info']({ code }, message),
-  );
+  const { certificates, api, log } = options;
   const namespaces = createNamespaceLookup({
     api,
     clock: SYSTEM_CLOCK,
@@ -79,12 +75,11 @@ export async function startWebhook(options: WebhookOptions): Promise<Webhook> {
   const reviews = await startListener({
     name: 'the webhook',
     address: options.listen,
-    certificates: certificates.value,
+    certificates: () => certificates.value(),
     routes: {
       'POST /inject': (body) =>
         review(body, (pod, isDryRun) => decideSidecar(pod, isDryRun, namespaces, state, options)),
       'POST /await-gateway': awaitRoute('always'),
-      // An earlier release lacks this route, so with its image, `auto` adds nothing to pods.
       'POST /await-gateway/auto': awaitRoute('auto'),
     },
     onFailure(why) {
@@ -93,9 +88,11 @@ export async function startWebhook(options: WebhookOptions): Promise<Webhook> {
     },
   });
   let isDraining = false;
-  const routes = adminRoutes(createWebhookMetrics(state), () => (isDraining ? 'stopping' : whyNotSynced(namespaces)));
+  const routes = adminRoutes(createWebhookMetrics(state), () =>
+    isDraining ? 'stopping' : (whyNotSynced(namespaces) ?? certificates.whyNotReady()),
+  );
   const admin = await startListener({ name: 'the admin API', address: options.adminAddress, routes });
-  certificates.start(SYSTEM_CLOCK);
+  certificates.start();
   namespaces.start();
   gossipRings?.start();
   limitRangeWatch?.start();

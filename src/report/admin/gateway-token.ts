@@ -3,10 +3,12 @@
  * Different kubelets update a mounted Secret up to 90 s apart, so after a token change, a newly started gateway could
  * share no token with the others for that long.
  */
+import { randomBytes } from 'node:crypto';
 import { renameSync, rmSync, writeFileSync } from 'node:fs';
 import type { Clock } from '../../base/process/clock.ts';
 import type { Log } from '../../control/telemetry/log/log.ts';
-import type { KubernetesApi } from '../../inputs/kubernetes/api.ts';
+import type { WritableApi } from '../../inputs/kubernetes/api.ts';
+import type { ApiError } from '../../inputs/kubernetes/api-error.ts';
 import { fieldsOf } from '../../inputs/kubernetes/fields.ts';
 import { createWatch, type Watch } from '../../inputs/kubernetes/watch.ts';
 
@@ -18,6 +20,16 @@ export const FORMER_TOKEN_LIFE_MS = 600_000;
 export const FORMER_TOKENS_MAX = 8;
 /** The maximum length of a token, which must fit in an HTTP header. */
 const TOKEN_MAX_CHARACTERS = 4_096;
+/** Asks the gateways to generate the token, because a chart that is rendered without a cluster cannot keep one. */
+const GENERATE_ANNOTATION = 'ringfence.dev/generate-token';
+export const GENERATE_RETRY_MS = 5_000;
+
+interface TokenSecret {
+  readonly uid: string;
+  readonly resourceVersion: unknown;
+  readonly token: string;
+  readonly mayGenerate: boolean;
+}
 
 export interface GatewayTokenOptions {
   /**
@@ -25,14 +37,14 @@ export interface GatewayTokenOptions {
    * the gateway saves the tokens, so that commands in its pod can read them.
    */
   readonly env: NodeJS.ProcessEnv;
-  readonly api: KubernetesApi;
+  readonly api: WritableApi;
   readonly clock: Clock;
   readonly log: Pick<Log, 'info' | 'warn'>;
 }
 
 export class GatewayToken {
   readonly #options: GatewayTokenOptions;
-  readonly #watch: Watch<{ readonly token: string }> | undefined;
+  readonly #watch: Watch<TokenSecret> | undefined;
   #current: string;
   /** The previous tokens that are still valid, newest first. */
   #former: readonly { readonly token: string }[] = [];
@@ -45,19 +57,24 @@ export class GatewayToken {
     // Watch the Secret only if `admin.writeToken` came from it. A token from any other source stays as configured.
     if (!namespace || !name || !key || configured !== RINGFENCE_TOKEN.trim()) return;
     const source = `the key ${key} of the Secret ${namespace}/${name}`;
-    const read = (object: unknown) => {
+    const read = (object: unknown): TokenSecret => {
       const { metadata, data } = fieldsOf(object);
       const token = Buffer.from(String(fieldsOf(data)[key] ?? ''), 'base64')
         .toString()
         .trim();
-      return { uid: String(fieldsOf(metadata)['uid']), token };
+      const { uid, resourceVersion, annotations } = fieldsOf(metadata);
+      const mayGenerate = fieldsOf(annotations)[GENERATE_ANNOTATION] === 'true';
+      return { uid: String(uid), resourceVersion, token, mayGenerate };
     };
     const path = `/api/v1/namespaces/${namespace}/secrets`;
     this.#watch = createWatch([{ path, query: { fieldSelector: `metadata.name=${name}` }, read }], {
       api,
       clock,
       onChange: () => {
-        if (this.#watch?.synced()) this.#take(this.#watch.objects().at(-1)?.token ?? '', source);
+        if (!this.#watch?.synced()) return;
+        const secret = this.#watch.objects().at(-1);
+        if (secret?.token === '' && secret.mayGenerate) void this.#fill(secret, `${path}/${name}`, key);
+        else this.#take(secret?.token ?? '', source);
       },
       onProblem(why) {
         if (why === undefined) log.info({}, `${source} can be read again`);
@@ -77,6 +94,26 @@ export class GatewayToken {
 
   valid(): readonly string[] {
     return [this.#current, ...this.#former.map(({ token }) => token)];
+  }
+
+  /**
+   * Writes a token into the empty Secret: the current one if a re-sync has erased it, or else a new one. If several
+   * gateways try, the resource version lets only one succeed, and the watch brings its token to all.
+   */
+  async #fill(secret: TokenSecret, path: string, key: string): Promise<void> {
+    const { api, clock, log } = this.#options;
+    const token = this.#current || randomBytes(24).toString('hex');
+    const body = { metadata: { resourceVersion: secret.resourceVersion }, stringData: { [key]: token } };
+    try {
+      await api.send('PATCH', path, body);
+    } catch (error) {
+      const { status, message } = error as ApiError;
+      if (status === 409) return;
+      log.warn({}, `cannot store a write token: ${message}`);
+      clock.after(GENERATE_RETRY_MS, () => {
+        if (this.#watch?.objects().at(-1) === secret) void this.#fill(secret, path, key);
+      });
+    }
   }
 
   #take(token: string, source: string): void {

@@ -22,7 +22,7 @@ export interface ApiServer {
   /** What it stores; a server that starts without it has forgotten everything but its certificates. */
   readonly etcdFolder: string;
   /** Changes something, as its administrator. Resolves with the answer, and rejects when it is refused. */
-  call(method: string, path: string, body?: unknown): Promise<unknown>;
+  call(method: string, path: string, body?: unknown, contentType?: string): Promise<unknown>;
   /** Ends it as a crash does. */
   kill(): Promise<void>;
   /** Starts it again, with what it stored and at the same address. */
@@ -78,7 +78,7 @@ export async function startApiServer(t: Pick<Test, 'teardown'>): Promise<ApiServ
     settings: { server, ...files },
     kubeconfig: at('kubeconfig'),
     etcdFolder: at('etcd'),
-    call: (method, path, body) => call(`${server}${path}`, { method, ca, cert, key }, body),
+    call: (method, path, body, type) => call(`${server}${path}`, { method, ca, cert, key }, body, type),
     kill: () => kill(),
     async start() {
       await start();
@@ -88,11 +88,11 @@ export async function startApiServer(t: Pick<Test, 'teardown'>): Promise<ApiServ
   };
 }
 
-async function call(url: string, options: RequestOptions, body: unknown): Promise<unknown> {
+async function call(url: string, options: RequestOptions, body: unknown, type?: string): Promise<unknown> {
   const content = JSON.stringify(body) ?? '';
   const headers = {
     // What PATCH sends is merged into the object.
-    'content-type': options.method === 'PATCH' ? 'application/merge-patch+json' : 'application/json',
+    'content-type': type ?? (options.method === 'PATCH' ? 'application/merge-patch+json' : 'application/json'),
     'content-length': Buffer.byteLength(content),
   };
   const response = await new Promise<IncomingMessage>((resolve, reject) => {

@@ -10,9 +10,7 @@ import { containing, matches } from '../../matches.ts';
 import { CHART, helm } from './tools.ts';
 
 const run = (...args: readonly string[]): SpawnSyncReturns<string> => spawnSync(helm(), args, { encoding: 'utf8' });
-/** With a Secret of its own the chart makes no random token. */
-const template = (chart: string, ...flags: readonly string[]) =>
-  run('template', 'ringfence', chart, '--set', 'writeToken.secret=token', ...flags);
+const template = (chart: string, ...flags: readonly string[]) => run('template', 'ringfence', chart, ...flags);
 
 t.test("the chart's archive", { skip: requireTools(['go']) }, async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'ringfence-chart-'));

@@ -11,7 +11,7 @@ import { CHART, helm, type KubernetesObject, renderChart } from './tools.ts';
 
 const skip = requireTools(['go', 'k8s.io modules']);
 
-/** Enables every template. With an existing token and cert-manager, the output has no random parts. */
+/** Enables every template. */
 const ALL_FEATURES = {
   writeToken: { secret: 'token' },
   webhook: { enabled: true, awaitGateway: true, certManager: { enabled: true } },
@@ -48,7 +48,7 @@ t.test('values stored by the last release', { skip: skip || requireRelease(RELEA
   writeFileSync(join(upgrade, 'values.yaml'), released('values.yaml'));
   writeFileSync(join(downgrade, 'values.schema.json'), released('values.schema.json'));
 
-  for (const values of [{ writeToken: { secret: 'token' } }, ALL_FEATURES]) {
+  for (const values of [{}, ALL_FEATURES]) {
     t.strictSame(render(values, upgrade), render(values), 'the objects are those of a new installation');
   }
   t.doesNotThrow(() => render({}, downgrade), "the last release's schema accepts today's defaults");
@@ -96,7 +96,7 @@ t.test('updateStrategy and minReadySeconds', { skip }, async (t) => {
 t.test('commonLabels', { skip }, async (t) => {
   const commonLabels = { 'example.com/team': 'sre', billed: 'true' };
   const labelled = render({ ...ALL_FEATURES, commonLabels });
-  // These values render the Secrets and the PriorityClass, which ALL_FEATURES replaces.
+  // These values render the Secret and the PriorityClass, which ALL_FEATURES replaces.
   const others = render({ webhook: { enabled: true }, commonLabels });
   for (const object of [...labelled, ...others]) {
     for (const { metadata } of [object, ...podsIn([object])]) {

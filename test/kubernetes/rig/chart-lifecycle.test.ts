@@ -1,5 +1,5 @@
-/** The Lease and the priority class through installs, upgrades and rollbacks, with real Helm on a real API server. */
-import { execFile, execFileSync } from 'node:child_process';
+/** The Lease through installs, upgrades and rollbacks, with real Helm on a real API server. */
+import { execFile } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
@@ -8,15 +8,12 @@ import { SYSTEM_CLOCK } from '../../../src/base/process/clock.ts';
 import { createApi } from '../../../src/inputs/kubernetes/api.ts';
 import { Election } from '../../../src/inputs/kubernetes/election.ts';
 import { requireTools } from '../../lab/tools.ts';
-import { lacks, matches } from '../../matches.ts';
 import { startApiServer } from './api-server.ts';
 import { waitUntil } from './nodes/cluster.ts';
 import { LEASE_PATH, PATHS } from './played-cluster.ts';
 import { CHART, helm, type KubernetesObject } from './tools.ts';
 
 const skip = requireTools(['go', 'k8s.io modules']);
-/** The last release whose gateways were system-node-critical by default. */
-const PREEMPTING_RELEASE = 'e2560e7';
 const DAEMON_SET = '/apis/apps/v1/namespaces/ringfence/daemonsets/ringfence';
 const NODES = ['n1', 'n2'];
 
@@ -32,32 +29,14 @@ t.test('an installation', { skip }, async (t) => {
   const leaseUid = async () => (await get(LEASE_PATH)).metadata.uid;
   await server.call('POST', '/api/v1/namespaces', { metadata: { name: 'ringfence' } });
 
-  await t.test('is upgraded from a chart that preempts, and rolled back', async (t) => {
-    execFileSync('tar', ['-x', '-C', folder], {
-      input: execFileSync('git', ['archive', PREEMPTING_RELEASE, 'deploy/chart']),
-    });
-    const priorityClass = async () => (await get(DAEMON_SET)).spec.template.spec.priorityClassName;
-    await run('install', join(folder, 'deploy', 'chart'));
-    const uid = await leaseUid();
-    const notes = await run('upgrade', CHART, '--reuse-values');
-    matches(t, notes, /EVICTS OTHER PODS/);
-    const advice = /--reuse-values --set priorityClassName.*/.exec(notes)?.[0].split(' ') ?? [];
-    for (const flags of [advice, ['--reset-then-reuse-values']]) {
-      await run('rollback', '1');
-      t.equal(await priorityClass(), 'system-node-critical');
-      for (const next of [flags, ['--reuse-values'], ['--reuse-values']]) {
-        lacks(t, await run('upgrade', CHART, ...next), /EVICTS/);
-        t.equal(await priorityClass(), 'gateways-of-ringfence', next.join(' '));
-      }
-    }
-    t.equal(await leaseUid(), uid, 'the Lease is the same');
-  });
+  await run('install', CHART);
 
   await t.test('without a Lease gets one from its gateways, which outlives upgrades and ends with it', async (t) => {
     await server.call('DELETE', LEASE_PATH);
     for (const name of NODES)
       await server.call('POST', '/api/v1/nodes', { metadata: { name, labels: { 'kubernetes.io/os': 'linux' } } });
-    const pods = async (): Promise<KubernetesObject[]> => (await get('/api/v1/namespaces/ringfence/pods')).items;
+    const pods = async (): Promise<KubernetesObject[]> =>
+      (await get('/api/v1/namespaces/ringfence/pods?labelSelector=app.kubernetes.io/name=ringfence')).items;
     await until('each node has a pod', async () => (await pods()).length === NODES.length);
     const { status } = (await server.call('POST', `${PATHS.ServiceAccount}/ringfence/token`, {})) as KubernetesObject;
     const account = {

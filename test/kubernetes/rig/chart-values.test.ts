@@ -16,7 +16,7 @@ const objectsOf = (program: string, ...args: readonly string[]): readonly Kubern
   parseAllDocuments(execFileSync(program, args, { encoding: 'utf8' })).map((one) => one.toJS());
 
 t.test('only a setting that needs a restart replaces pods', { skip }, async (t) => {
-  const live = { stage: 'auto', admit: { cidrs: ['10.0.0.0/8'] }, limits: { pushPullNodes: 500 }, quarantine: false };
+  const live = { stage: 'label', admit: { cidrs: ['10.0.0.0/8'] }, limits: { pushPullNodes: 500 }, quarantine: false };
   const gateway = { ...live, rings: [{ ring: 'loki.logs', ...live }] };
   const plain = gatewayPod({});
   t.strictSame(gatewayPod({ gateway, log: { level: 'debug' } }), plain);
@@ -38,11 +38,11 @@ t.test("with kustomize, a user's own file replaces no pod", { skip }, async (t) 
   const generator = { name: 'ringfence', namespace: 'ringfence', behavior: 'replace', files: ['ringfence.yaml'] };
   const folder = t.testdir({
     'kustomization.yaml': JSON.stringify({ resources: ['base'], configMapGenerator: [generator] }),
-    'ringfence.yaml': 'gateway: { stage: auto }',
+    'ringfence.yaml': 'gateway: { stage: observe }',
   });
   cpSync(join(CHART, '..', 'kustomize'), join(folder, 'base'), { recursive: true });
   const find = (path: string, kind: string) => objectsOf(kustomize(), 'build', path).find((one) => one.kind === kind);
-  matches(t, find(folder, 'ConfigMap').data['ringfence.yaml'], /auto/);
+  matches(t, find(folder, 'ConfigMap').data['ringfence.yaml'], /observe/);
   t.strictSame(find(folder, 'DaemonSet'), find(join(folder, 'base'), 'DaemonSet'));
 });
 

@@ -1,11 +1,11 @@
-/** The chart with real Helm on a real API server: installed, changed in every value, and removed; and the kustomize base that is made of it. */
+/** The chart with real Helm on a real API server: installed, changed in every value, and removed. */
 
-import { execFile, execFileSync } from 'node:child_process';
+import { execFile } from 'node:child_process';
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from 'tap';
-import { parse, parseAllDocuments } from 'yaml';
+import { parse } from 'yaml';
 import { renderBase } from '../../../scripts/kustomize-base.ts';
 import { SYSTEM_CLOCK } from '../../../src/base/process/clock.ts';
 import { Rings } from '../../../src/control/ring/rings.ts';
@@ -19,7 +19,7 @@ import { startContainer } from './container.ts';
 import { moduleFolder } from './go-program.ts';
 import { openImage } from './image.ts';
 import { addressOf, startKubelets } from './kubelet.ts';
-import { CHART, helm, type KubernetesObject, kustomize, renderChart } from './tools.ts';
+import { CHART, helm, type KubernetesObject, renderChart } from './tools.ts';
 
 const skip = requireTools([...LAB_TOOLS, 'go', 'k8s.io modules', 'buildah']);
 const CRDS = 'example/prometheus-operator-crd';
@@ -195,7 +195,8 @@ t.test('the chart on an API server', { skip }, async (t) => {
     const installed = await run('install', 'ringfence', CHART, '-n', 'ringfence');
     t.ok(installed.ok, installed.output);
     lacks(t, installed.output, /NO GATEWAY/);
-    const pods = async () => (await get('/api/v1/namespaces/ringfence/pods')).items;
+    const pods = async () =>
+      (await get('/api/v1/namespaces/ringfence/pods?labelSelector=app.kubernetes.io/name=ringfence')).items;
     await until('a pod for each node', async () => (await pods()).length >= NODES.length);
     const wanted = async () =>
       (await get('/apis/apps/v1/namespaces/ringfence/daemonsets/ringfence')).status.desiredNumberScheduled;
@@ -401,25 +402,5 @@ t.test('the chart on an API server', { skip }, async (t) => {
     });
     const pods = async () => (await get('/api/v1/namespaces/bare/pods')).items;
     await until('a pod for each node', async () => (await pods()).length === NODES.length);
-  });
-
-  t.test('the kustomize base', async (t) => {
-    const text = execFileSync(kustomize(), ['build', join(CHART, '..', 'kustomize')], { encoding: 'utf8' });
-    const paths: Record<string, string> = {
-      ServiceAccount: '/api/v1/namespaces/ringfence/serviceaccounts',
-      PriorityClass: '/apis/scheduling.k8s.io/v1/priorityclasses',
-      ConfigMap: '/api/v1/namespaces/ringfence/configmaps',
-      ClusterRole: '/apis/rbac.authorization.k8s.io/v1/clusterroles',
-      ClusterRoleBinding: '/apis/rbac.authorization.k8s.io/v1/clusterrolebindings',
-      Role: '/apis/rbac.authorization.k8s.io/v1/namespaces/ringfence/roles',
-      RoleBinding: '/apis/rbac.authorization.k8s.io/v1/namespaces/ringfence/rolebindings',
-      Lease: '/apis/coordination.k8s.io/v1/namespaces/ringfence/leases',
-      DaemonSet: '/apis/apps/v1/namespaces/ringfence/daemonsets',
-    };
-    for (const object of parseAllDocuments(text).map((one) => one.toJS())) {
-      // Helm has left the CRD, which is the same file.
-      if (object.kind === 'Namespace' || object.kind === 'CustomResourceDefinition') continue;
-      await t.resolves(server.call('POST', `${paths[object.kind]}?fieldValidation=Strict`, object), object.kind);
-    }
   });
 });

@@ -6,7 +6,7 @@ import { LAB_TOOLS, requireTools } from '../../lab/tools.ts';
 import { lacks, matches } from '../../matches.ts';
 import { waitUntil } from './nodes/cluster.ts';
 import { LEASE_PATH, type RealGateway, startPlayedCluster } from './played-cluster.ts';
-import type { KubernetesObject } from './tools.ts';
+import { type KubernetesObject, renderChart } from './tools.ts';
 
 const skip = requireTools([...LAB_TOOLS, 'go', 'k8s.io modules']);
 const SECRETS = '/api/v1/namespaces/ringfence/secrets';
@@ -47,4 +47,21 @@ t.test('a token that comes late, and is then rendered anew several times', { ski
     t.equal(status, 200, "the uninstall job's request is granted");
     lacks(t, log(), 'never-in-a-log');
   }
+});
+
+t.test('the gateways generate the token of a rendered chart, and restore it after a re-sync', { skip }, async (t) => {
+  const { server, startGateway } = await startPlayedCluster(t);
+  const all = [await startGateway(''), await startGateway('')];
+  const secret = renderChart({}, '-n', 'ringfence').find('Secret');
+  const stored = async () =>
+    atob(((await server.call('GET', `${SECRETS}/ringfence`)) as KubernetesObject).data?.token ?? '');
+  const untilStored = () => waitUntil('the Secret has a token', async () => ((await stored()) ? [] : ['it is empty']));
+  await server.call('POST', SECRETS, secret);
+  await untilStored();
+  const token = await stored();
+  for (const gateway of all) await untilReports(gateway, token);
+  await server.call('PUT', `${SECRETS}/ringfence`, secret);
+  await untilStored();
+  t.equal(await stored(), token);
+  for (const { log } of all) lacks(t, log(), token);
 });

@@ -21,7 +21,8 @@ import { openReplicas } from './webhook-replicas.ts';
 
 const skip = requireTools([...LAB_TOOLS, 'go', 'k8s.io modules']);
 const REGISTRATIONS = '/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations';
-const SECRET = '/api/v1/namespaces/ringfence/secrets/ringfence-webhook-tls';
+const SECRETS = '/api/v1/namespaces/ringfence/secrets';
+const DEPLOYMENT = '/apis/apps/v1/namespaces/ringfence/deployments/ringfence-webhook';
 const LEVEL = 'pod-security.kubernetes.io/enforce';
 const OPTED_IN = { [INJECT]: 'enabled' };
 const FENCED = 'ringfence-rules ringfence app';
@@ -127,7 +128,8 @@ t.test('the webhook on an API server', { skip }, async (t) => {
   const folder = t.testdir();
   const env = { PATH: process.env['PATH'], HOME: folder, KUBECONFIG: server.kubeconfig };
   const runHelm = (...args: readonly string[]) => promisify(execFile)(helm(), [...args, '-n', 'ringfence'], { env });
-  const upgrade = (values: string) => runHelm('upgrade', 'ringfence', CHART, '--reuse-values', '--set', values);
+  const upgrade = (values: string) =>
+    runHelm('upgrade', 'ringfence', CHART, '--reuse-values', '--force-conflicts', '--set', values);
 
   /** Creates pods while `work` runs; each must get its sidecar. */
   const whileCreating = async (t: Test, work: () => Promise<void>, beforeEach = () => {}) => {
@@ -235,37 +237,56 @@ t.test('the webhook on an API server', { skip }, async (t) => {
     });
   }
 
-  await t.test('the certificate and its CA are replaced while pods are created', async (t) => {
-    const trusted = async () =>
-      (await call('GET', `${REGISTRATIONS}/ringfence-webhook`)).webhooks[0].clientConfig.caBundle;
-    const rotate = async () => {
-      await call('DELETE', SECRET);
-      await upgrade('');
-      const { data } = await call('GET', SECRET);
-      await replicas.syncFiles('tls.crt');
-      await replica.waitFor(/still using the last valid certificate/);
-      await replicas.syncFiles();
-      await replica.waitFor(/loaded new certificates/);
-      await upgrade('webhook.unfit=deny');
-      t.strictSame((await call('GET', SECRET)).data, data, 'an upgrade keeps the certificate');
-      t.equal(await trusted(), data['ca.crt'], 'and drops the old CA');
-    };
-    await whileCreating(t, rotate, replicas.disconnect);
-  });
-
   await t.test('a replica is replaced while pods are created', (t) =>
     whileCreating(t, async () => {
       const old = replica;
       replica = await replicas.start();
-      await old.kill('SIGTERM');
+      await old.remove();
       t.equal(await old.exited(), 0);
     }),
   );
 
   await t.test("a denial has its reason in the ReplicaSet's event", async (t) => {
+    await upgrade('webhook.unfit=deny');
+    await replica.remove();
+    replica = await replicas.start();
     await apply('baseline', workload('denied'));
     matches(t, await refusalOf('baseline', 'denied'), /denied the request: the pod is under Pod Security baseline/);
     t.strictSame(await list('baseline', 'pods?labelSelector=app=denied'), []);
+  });
+
+  await t.test("a switch to cert-manager's files, which are then replaced while pods are created", async (t) => {
+    const authority = createAuthority(t.testdir(), 'ca');
+    const issue = (name: string) => {
+      const { cert, key } = authority.issue(name, ['ringfence-webhook.ringfence.svc']);
+      return { metadata: { name: 'ringfence-webhook-issued' }, stringData: { 'tls.crt': cert, 'tls.key': key } };
+    };
+    await call('POST', SECRETS, issue('first'));
+    // This server lacks cert-manager's CRDs, so the test replaces only the Deployment, and stands in for the CA injector.
+    const rendered = renderChart(
+      { gateway: { enabled: false }, webhook: { enabled: true, certManager: { enabled: true } } },
+      '-n',
+      'ringfence',
+    );
+    const before = await call('GET', DEPLOYMENT);
+    await call('PATCH', DEPLOYMENT, { spec: rendered.find('Deployment').spec });
+    await replica.remove();
+    const { webhooks } = await call('GET', `${REGISTRATIONS}/ringfence-webhook`);
+    for (const { clientConfig } of webhooks) clientConfig.caBundle = btoa(authority.cert);
+    await call('PATCH', `${REGISTRATIONS}/ringfence-webhook`, { webhooks });
+    replica = await replicas.start();
+    await whileCreating(
+      t,
+      async () => {
+        await call('PATCH', `${SECRETS}/ringfence-webhook-issued`, issue('second'));
+        await replicas.syncFiles('tls.crt');
+        await replica.waitFor(/still using the last valid certificate/);
+        await replicas.syncFiles();
+        await replica.waitFor(/loaded new certificates/);
+      },
+      replicas.disconnect,
+    );
+    await call('PATCH', DEPLOYMENT, { spec: before.spec });
   });
 
   await t.test('down with failurePolicy Ignore: pods start without a fence', async (t) => {

@@ -7,6 +7,7 @@ import { text } from 'node:stream/consumers';
 import t, { type Test } from 'tap';
 import { parseConfig } from '../../../src/inputs/config/load.ts';
 import type { KubernetesApi } from '../../../src/inputs/kubernetes/api.ts';
+import { openCertificateFiles } from '../../../src/modes/webhook/certificate-files.ts';
 import type { Policy } from '../../../src/modes/webhook/decide.ts';
 import { REVIEW_MAX_BYTES } from '../../../src/modes/webhook/server.ts';
 import { startWebhook } from '../../../src/modes/webhook/webhook.ts';
@@ -35,13 +36,15 @@ async function start(t: Test, gateway?: Policy['gateway']) {
     watch: async () => ({ [Symbol.asyncIterator]: () => ({ next: () => new Promise<never>(() => {}) }) }),
   };
   const lines: string[] = [];
+  const log = recordingLog(lines);
+  const { certFile, keyFile } = authority.issue('served', ['127.0.0.1']);
   const webhook = await startWebhook({
-    ...authority.issue('served', ['127.0.0.1']),
+    certificates: await openCertificateFiles(certFile, keyFile, log),
     listen: LOOPBACK,
     adminAddress: LOOPBACK,
     policy: () => ({ image: 'ringfence:1', unfit: 'skip', gateway, awaitTimeout: '10m', imagePullSecrets: [] }),
     api,
-    log: recordingLog(lines),
+    log,
   });
   t.teardown(() => webhook.stop());
   const post = async (body: string, options: RequestOptions = {}) => {

@@ -7,41 +7,56 @@ import { PassThrough } from 'node:stream';
 import t, { type Test } from 'tap';
 import { SYSTEM_CLOCK } from '../../../src/base/process/clock.ts';
 import { callAdmin, whyUnanswered } from '../../../src/commands/cli/client/admin.ts';
+import { ApiError } from '../../../src/inputs/kubernetes/api-error.ts';
 import { createGatewayClient } from '../../../src/modes/leader/collect-reports.ts';
 import { SIGNATURE_HEADER, signReport } from '../../../src/modes/leader/messages.ts';
 import { validTokens, type WriteToken } from '../../../src/report/admin/auth.ts';
-import { FORMER_TOKEN_LIFE_MS, FORMER_TOKENS_MAX, GatewayToken } from '../../../src/report/admin/gateway-token.ts';
+import {
+  FORMER_TOKEN_LIFE_MS,
+  FORMER_TOKENS_MAX,
+  GatewayToken,
+  GENERATE_RETRY_MS,
+} from '../../../src/report/admin/gateway-token.ts';
 import { JSON_TYPE } from '../../../src/report/admin/http.ts';
 import { startAdmin } from '../../../src/report/admin/server.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
 import { lacks, matches } from '../../matches.ts';
 import { processOf } from './helpers.ts';
 
-async function open(t: Test, configured = 'first') {
+async function open(t: Test, configured = 'first', variable = 'first') {
   const clock = createFakeClock();
   const events = new PassThrough({ objectMode: true });
   const file = `${t.testdir()}/valid`;
   const lines: string[] = [];
   const say = (_: object, line: string) => void lines.push(line);
+  const patches: unknown[] = [];
+  const failures: Error[] = [];
+  const send = async (_method: string, _path: string, body: unknown) => {
+    patches.push(body);
+    if (failures.length > 0) throw failures.shift();
+  };
   const token = new GatewayToken(configured, {
     env: {
       POD_NAMESPACE: 'ns',
       TOKEN_SECRET_NAME: 's',
       TOKEN_SECRET_KEY: 'k',
-      RINGFENCE_TOKEN: 'first',
+      RINGFENCE_TOKEN: variable,
       GATEWAY_TOKENS_FILE: file,
     },
-    api: { get: async () => ({ metadata: { resourceVersion: '1' }, items: [] }), watch: async () => events },
+    api: { get: async () => ({ metadata: { resourceVersion: '1' }, items: [] }), watch: async () => events, send },
     clock,
     log: { info: say, warn: say },
   });
   token.start();
   t.teardown(() => token.stop());
-  const write = async (value: string, type = 'MODIFIED') => {
-    events.write({ type, object: { metadata: { uid: 'u' }, data: { k: Buffer.from(value).toString('base64') } } });
+  const write = async (value: string, type = 'MODIFIED', more: object = {}) => {
+    events.write({
+      type,
+      object: { metadata: { uid: 'u', ...more }, data: { k: Buffer.from(value).toString('base64') } },
+    });
     await new Promise(setImmediate);
   };
-  return { token, write, clock, file, lines };
+  return { token, write, clock, file, lines, patches, failures };
 }
 
 t.test('former tokens are bounded in time and in number', async (t) => {
@@ -76,6 +91,25 @@ t.test('an unusable or deleted Secret is named, and changes nothing', async (t) 
   }
   t.strictSame(validTokens(token), ['first']);
   lacks(t, lines.join(), 'hidden');
+});
+
+t.test('an empty Secret gets a token only if it asks for one', async (t) => {
+  const { token, write, clock, patches, failures } = await open(t, '', '');
+  const asking = (resourceVersion: string) => ({
+    resourceVersion,
+    annotations: { 'ringfence.dev/generate-token': 'true' },
+  });
+  await write('');
+  t.strictSame(patches, []);
+  failures.push(new ApiError('down'), new ApiError('conflict', { status: 409 }));
+  await write('', 'MODIFIED', asking('2'));
+  await clock.pass(3 * GENERATE_RETRY_MS);
+  const generated = { metadata: { resourceVersion: '2' }, stringData: { k: /^[0-9a-f]{48}$/ } };
+  matches(t, patches.splice(0), [generated, generated], 'it retries after a failure, but not after a conflict');
+  await write('of-another-gateway', 'MODIFIED', asking('3'));
+  t.strictSame(validTokens(token), ['of-another-gateway']);
+  await write('', 'MODIFIED', asking('4'));
+  matches(t, patches, [{ stringData: { k: 'of-another-gateway' } }], 'an erased token is restored');
 });
 
 t.test('a written admin.writeToken outranks the Secret', async (t) => {

@@ -16,9 +16,27 @@
 {{ include "ringfence.webhook.name" . }}.{{ .Release.Namespace }}.svc
 {{- end }}
 
-{{/* Helm and cert-manager each own a Secret, so that a release can switch between them. */}}
+{{/* The Secret in which cert-manager stores the certificate. */}}
 {{- define "ringfence.webhook.secret" -}}
-{{ include "ringfence.webhook.name" . }}-{{ ternary "issued" "tls" .Values.webhook.certManager.enabled }}
+{{ include "ringfence.webhook.name" . }}-issued
+{{- end }}
+
+{{/*
+By default, the replicas tolerate the taints that cluster DNS tolerates, and those that the gateways' tolerations name.
+They must not tolerate every taint, as gateways do: an evicted replica would then return to a drained or failed node.
+*/}}
+{{- define "ringfence.webhook.tolerations" -}}
+{{- $tolerations := .Values.webhook.tolerations }}
+{{- if not $tolerations }}
+  {{- $tolerations = list }}
+  {{- range list "CriticalAddonsOnly" "node-role.kubernetes.io/control-plane" "components.gke.io/gke-managed-components" "kubernetes.io/arch" }}
+    {{- $tolerations = append $tolerations (dict "key" . "operator" "Exists") }}
+  {{- end }}
+  {{- range .Values.tolerations }}
+    {{- if and .key (not (hasPrefix "node.kubernetes.io/" .key)) }}{{ $tolerations = append $tolerations . }}{{ end }}
+  {{- end }}
+{{- end }}
+{{- toYaml $tolerations }}
 {{- end }}
 
 {{- define "ringfence.webhook.selector" -}}

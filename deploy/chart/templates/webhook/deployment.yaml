@@ -3,7 +3,7 @@
 {{- $hasGateway := include "ringfence.has-gateway" . }}
 {{- $awaitGateway := include "ringfence.await-gateway" . }}
 {{- $isAuto := eq $awaitGateway "auto" }}
-{{- /* The chart installs this webhook without being asked, so it must neither fail `helm install --wait` nor take a gateway's capacity. */}}
+{{- /* The chart installs this webhook without being asked, so it must fit on full nodes, and must not take a gateway's capacity. */}}
 {{- $isOptional := and $isAuto (not $webhook.enabled) }}
 {{- $requests := dict "cpu" "20m" "memory" "96Mi" }}
 {{- $nodeSelector := $webhook.nodeSelector }}
@@ -47,7 +47,7 @@ spec:
       serviceAccountName: {{ include "ringfence.webhook.service-account" . }}
       imagePullSecrets: {{- toYaml .Values.imagePullSecrets | nindent 8 }}
       nodeSelector: {{- toYaml $nodeSelector | nindent 8 }}
-      tolerations: {{- toYaml $webhook.tolerations | nindent 8 }}
+      tolerations: {{- include "ringfence.webhook.tolerations" . | nindent 8 }}
       priorityClassName: {{ $webhook.priorityClassName | quote }}
       securityContext:
         runAsNonRoot: true
@@ -65,10 +65,13 @@ spec:
             - webhook
             - --listen=[::]:{{ $webhook.port }}
             - --admin-address=[::]:9746
+            {{- if $webhook.certManager.enabled }}
             - --cert-file=/run/ringfence/tls/tls.crt
             - --key-file=/run/ringfence/tls/tls.key
+            {{- else }}
+            - --registration={{ include "ringfence.webhook.name" . }}
+            {{- end }}
             - --unfit={{ $webhook.unfit }}
-            - {{ printf "--image=%s" (include "ringfence.image" .) | quote }}
             {{- if $webhook.plainContainer }}
             - --plain-container
             {{- end }}
@@ -85,6 +88,12 @@ spec:
             - --gateway-config=/run/ringfence/gateway/ringfence.yaml
             {{- end }}
           env:
+            - name: POD_NAMESPACE
+              valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
+            - name: POD_NAME
+              valueFrom: { fieldRef: { fieldPath: metadata.name } }
+            # The image of the containers that the webhook adds to pods.
+            - { name: RINGFENCE_IMAGE, value: {{ include "ringfence.image" . | quote }} }
             {{- if ne $awaitGateway "false" }}
             - { name: RINGFENCE_AWAIT_SERVICE, value: "{{ include "ringfence.name" . }}-await.{{ .Release.Namespace }}.svc" }
             {{- end }}
@@ -105,20 +114,23 @@ spec:
             httpGet: { path: /healthz, port: admin }
             timeoutSeconds: 3
           readinessProbe:
-            {{- /* If an optional webhook cannot reach the API server, the leader reports that. */}}
-            httpGet: { path: {{ ternary "/healthz" "/readyz" $isOptional }}, port: admin }
+            httpGet: { path: /readyz, port: admin }
             periodSeconds: 5
             timeoutSeconds: 3
           resources: {{- mergeOverwrite (dict "requests" $requests) $webhook.resources | toYaml | nindent 12 }}
           securityContext: {{- include "ringfence.no-rights" . | nindent 12 }}
           volumeMounts:
+            {{- if $webhook.certManager.enabled }}
             - { name: tls, mountPath: /run/ringfence/tls, readOnly: true }
+            {{- end }}
             {{- if $hasGateway }}
             - { name: gateway, mountPath: /run/ringfence/gateway, readOnly: true }
             {{- end }}
       volumes:
+        {{- if $webhook.certManager.enabled }}
         - name: tls
           secret: { secretName: {{ include "ringfence.webhook.secret" . }} }
+        {{- end }}
         {{- if $hasGateway }}
         - name: gateway
           configMap: { name: {{ include "ringfence.name" . | quote }} }

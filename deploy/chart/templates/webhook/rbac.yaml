@@ -33,6 +33,13 @@ rules:
     resources: [limitranges]
     verbs: [list, watch]
   {{- end }}
+  {{- if not .Values.webhook.certManager.enabled }}
+  # Each replica adds its certificate to the caBundle.
+  - apiGroups: [admissionregistration.k8s.io]
+    resources: [mutatingwebhookconfigurations]
+    resourceNames: [{{ $name }}]
+    verbs: [list, watch, patch]
+  {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -47,5 +54,28 @@ subjects:
   - kind: ServiceAccount
     name: {{ include "ringfence.webhook.service-account" . }}
     namespace: {{ .Release.Namespace | quote }}
+{{- if not .Values.webhook.certManager.enabled }}
+---
+# The replicas remove the certificates of deleted pods from the caBundle.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: {{- include "ringfence.webhook.metadata" . | nindent 2 }}
+rules:
+  - apiGroups: [""]
+    resources: [pods]
+    verbs: [list]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {{- include "ringfence.webhook.metadata" . | nindent 2 }}
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: {{ $name }}
+subjects:
+  - kind: ServiceAccount
+    name: {{ include "ringfence.webhook.service-account" . }}
+    namespace: {{ .Release.Namespace | quote }}
+{{- end }}
 {{- end }}
 {{- end }}

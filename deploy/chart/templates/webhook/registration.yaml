@@ -4,31 +4,14 @@
 {{- end }}
 {{- $webhook := .Values.webhook }}
 {{- $name := include "ringfence.webhook.name" . }}
+{{- /*
+The replicas write the caBundle, or cert-manager does. The exception is an upgrade from a chart that kept the certificate in a Secret:
+its replicas serve that certificate until they are replaced, so Helm must not remove its CA.
+*/}}
 {{- $bundle := "" }}
-
 {{- if not $webhook.certManager.enabled }}
-{{- $secret := include "ringfence.webhook.secret" . }}
-{{- $data := (lookup "v1" "Secret" .Release.Namespace $secret).data }}
-{{- if not $data }}
-  {{- $ca := genCA "ringfence-webhook-ca" 3650 }}
-  {{- $pair := genSignedCert "ringfence-webhook" nil (list (include "ringfence.webhook.host" .)) 3650 $ca }}
-  {{- $data = dict "ca.crt" (b64enc $ca.Cert) "tls.crt" (b64enc $pair.Cert) "tls.key" (b64enc $pair.Key) }}
-  {{- /* Running replicas serve the old certificate until the kubelet updates their files, so its CA stays trusted until the next upgrade. */}}
-  {{- with (lookup "admissionregistration.k8s.io/v1" "MutatingWebhookConfiguration" "" $name).webhooks }}
-    {{- $bundle = (first .).clientConfig.caBundle | default "" | b64dec }}
-  {{- end }}
+  {{- $bundle = dig "data" "ca.crt" "" (lookup "v1" "Secret" .Release.Namespace (print $name "-tls")) }}
 {{- end }}
-{{- $bundle = print (get $data "ca.crt" | required (printf "the Secret %s has no ca.crt: delete it, and the chart generates a new one" $secret) | b64dec) $bundle }}
-apiVersion: v1
-kind: Secret
-type: kubernetes.io/tls
-metadata:
-  name: {{ $secret }}
-  namespace: {{ .Release.Namespace | quote }}
-  labels: {{- include "ringfence.webhook.labels" . | nindent 4 }}
-data: {{- toYaml $data | nindent 2 }}
-{{- end }}
----
 {{- $isAnnotated := "has(object.metadata.annotations) && 'ringfence.dev/inject' in object.metadata.annotations" }}
 apiVersion: admissionregistration.k8s.io/v1
 kind: MutatingWebhookConfiguration
@@ -40,6 +23,9 @@ metadata:
     admissions.enforcer/disabled: "true"
   {{- if $webhook.certManager.enabled }}
     cert-manager.io/inject-ca-from: {{ .Release.Namespace }}/{{ $name }}
+  {{- else if $bundle }}
+    # Flux must not undo the replicas' changes to the caBundle.
+    helm.toolkit.fluxcd.io/driftDetection: disabled
   {{- end }}
 webhooks:
   {{- /* One entry for each way to opt in. The API server does the selecting, so that no other pod depends on the webhook. */}}
@@ -54,7 +40,7 @@ webhooks:
     clientConfig:
       service: { name: {{ $name }}, namespace: {{ $.Release.Namespace | quote }}, path: /inject }
       {{- with $bundle }}
-      caBundle: {{ b64enc . }}
+      caBundle: {{ . }}
       {{- end }}
     rules:
       - { apiGroups: [""], apiVersions: [v1], resources: [pods], operations: [CREATE], scope: Namespaced }
@@ -88,7 +74,7 @@ webhooks:
     clientConfig:
       service: { name: {{ $name }}, namespace: {{ .Release.Namespace | quote }}, path: /await-gateway{{ if eq $awaitGateway "auto" }}/auto{{ end }} }
       {{- with $bundle }}
-      caBundle: {{ b64enc . }}
+      caBundle: {{ . }}
       {{- end }}
     rules:
       - { apiGroups: [""], apiVersions: [v1], resources: [pods], operations: [CREATE], scope: Namespaced }
@@ -121,7 +107,7 @@ webhooks:
     clientConfig:
       service: { name: {{ $name }}, namespace: {{ .Release.Namespace | quote }}, path: /await-gateway }
       {{- with $bundle }}
-      caBundle: {{ b64enc . }}
+      caBundle: {{ . }}
       {{- end }}
     rules:
       - { apiGroups: [""], apiVersions: [v1], resources: [events], operations: [CREATE], scope: Namespaced }

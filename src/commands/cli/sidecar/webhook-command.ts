@@ -7,8 +7,14 @@ export function addWebhookCommand(program: Command, finish: (code: Promise<numbe
   const command = program
     .command('webhook')
     .description('run the Kubernetes admission webhook that adds the sidecar to pods that opt in')
-    .requiredOption('--cert-file <file>', 'PEM certificate, reloaded when it changes')
-    .requiredOption('--key-file <file>', "the certificate's PEM private key")
+    .addOption(
+      new Option(
+        '--registration <name>',
+        'create a certificate for the Service of this name, and add it to the MutatingWebhookConfiguration of this name',
+      ).conflicts(['certFile', 'keyFile']),
+    )
+    .option('--cert-file <file>', 'PEM certificate, reloaded when it changes')
+    .option('--key-file <file>', "the certificate's PEM private key")
     .option('--listen <address>', 'the HTTPS address that the API server calls (POST /inject)', '[::]:9443')
     .option('--admin-address <address>', 'the plain HTTP address of /healthz, /readyz and /metrics', '127.0.0.1:9746')
     .option('--api-server <url>', 'the URL of kubectl proxy, when running outside a pod')
@@ -16,7 +22,6 @@ export function addWebhookCommand(program: Command, finish: (code: Promise<numbe
       '--gateway-config <file>',
       "the gateways' configuration, so that the webhook knows which pods a gateway already protects",
     )
-    // The chart sets the environment variables, because the image of an earlier release would reject the flags.
     .addOption(
       new Option(
         '--await-service <name>',

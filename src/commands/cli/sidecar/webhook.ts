@@ -11,8 +11,11 @@ import { api as apiSchema } from '../../../inputs/config/pods-schema.ts';
 import { FileError } from '../../../inputs/config/secrets/watched-files.ts';
 import { parseDuration, parseEndpoint } from '../../../inputs/config/units.ts';
 import { isServiceName } from '../../../inputs/discovery/service-name.ts';
-import { type ApiSettings, createApi, settingsInPod } from '../../../inputs/kubernetes/api.ts';
+import { type ApiSettings, createApi, settingsInPod, type WritableApi } from '../../../inputs/kubernetes/api.ts';
 import { watchConfig } from '../../../modes/run/reload.ts';
+import { openCertificateFiles } from '../../../modes/webhook/certificate-files.ts';
+import { OwnCertificate } from '../../../modes/webhook/own-certificate.ts';
+import type { CertificateSource } from '../../../modes/webhook/server.ts';
 import { startWebhook, type Webhook, type WebhookOptions } from '../../../modes/webhook/webhook.ts';
 import type { Endpoint } from '../../../proxy/contract.ts';
 import { AdminStartError } from '../../../report/admin/server.ts';
@@ -21,8 +24,9 @@ import { watchCrashes } from '../run.ts';
 import type { SidecarFlags } from './flags.ts';
 
 export interface WebhookFlags extends SidecarFlags {
-  readonly certFile: string;
-  readonly keyFile: string;
+  readonly registration?: string;
+  readonly certFile?: string;
+  readonly keyFile?: string;
   readonly listen: string;
   readonly adminAddress: string;
   readonly apiServer?: string;
@@ -42,15 +46,23 @@ const DRAIN_MS = 5_000;
 
 /** Resolves with the exit code. Rejects with a CliError if startup fails. */
 export async function runWebhook({ logLevel, logFormat, ...flags }: WebhookFlags): Promise<number> {
-  const { certFile, keyFile, listen, adminAddress, apiServer, gatewayConfig, imagePullSecrets, ...sidecar } = flags;
+  const {
+    registration,
+    certFile,
+    keyFile,
+    listen,
+    adminAddress,
+    apiServer,
+    gatewayConfig,
+    imagePullSecrets,
+    ...sidecar
+  } = flags;
   // The timeout becomes part of a shell script.
   if (flags.awaitTimeout && parseDuration(flags.awaitTimeout) === undefined)
     throw new CliError(EXIT.usage, ['ringfence: --await-timeout must be a duration such as 90s or 10m']);
   if (flags.awaitService && !isServiceName(flags.awaitService))
     throw new CliError(EXIT.usage, ['ringfence: --await-service must have the form NAME.NAMESPACE.svc']);
   const options = {
-    certFile,
-    keyFile,
     listen: endpointOf('--listen', listen),
     adminAddress: endpointOf('--admin-address', adminAddress),
     api: createApi(apiSettingsOf(apiServer), SYSTEM_CLOCK),
@@ -78,7 +90,8 @@ export async function runWebhook({ logLevel, logFormat, ...flags }: WebhookFlags
       },
     }));
   try {
-    const webhook = await open({ ...options, policy: () => policy, log });
+    const certificates = await openCertificates(flags, options.api, log).catch(cannotStart);
+    const webhook = await startWebhook({ ...options, certificates, policy: () => policy, log }).catch(cannotStart);
     reload?.start();
     limitHeapGrowth();
     const fields = { version: VERSION, admin: formatEndpoint(webhook.adminAddress), ...sidecar };
@@ -109,14 +122,24 @@ function apiSettingsOf(server: string | undefined): ApiSettings {
   return settings;
 }
 
-async function open(options: WebhookOptions): Promise<Webhook> {
-  try {
-    return await startWebhook(options);
-  } catch (error) {
-    if (!(error instanceof FileError || error instanceof AdminStartError)) throw error;
-    const code = error instanceof FileError ? EXIT.config : EXIT.failure;
-    throw new CliError(code, [`ringfence: cannot start: ${oneLine(error.message)}`], { cause: error });
-  }
+async function openCertificates(
+  { registration, certFile, keyFile }: Pick<WebhookFlags, 'registration' | 'certFile' | 'keyFile'>,
+  api: WritableApi,
+  log: Log,
+): Promise<CertificateSource> {
+  if (certFile !== undefined && keyFile !== undefined) return openCertificateFiles(certFile, keyFile, log);
+  if (registration === undefined)
+    throw new CliError(EXIT.usage, ['ringfence: specify --registration, or both --cert-file and --key-file']);
+  const { POD_NAMESPACE: namespace, POD_NAME: pod } = process.env;
+  if (!namespace || !pod)
+    throw new CliError(EXIT.usage, ['ringfence: --registration needs the variables POD_NAMESPACE and POD_NAME']);
+  return OwnCertificate.create({ identity: { registration, namespace, pod }, api, clock: SYSTEM_CLOCK, log });
+}
+
+function cannotStart(error: unknown): never {
+  if (!(error instanceof FileError || error instanceof AdminStartError)) throw error;
+  const code = error instanceof FileError ? EXIT.config : EXIT.failure;
+  throw new CliError(code, [`ringfence: cannot start: ${oneLine(error.message)}`], { cause: error });
 }
 
 /**
