@@ -102,6 +102,11 @@ export function appSeals(context: FenceContext): boolean | undefined {
   return flagOf(context).get();
 }
 
+/** Whether the app encrypts its gossip, and the fence has no keys. */
+export function lacksKeys(context: FenceContext): boolean {
+  return appSeals(context) === true && context.payload.keyring() === undefined;
+}
+
 /**
  * Records whether a packet from the app is encrypted. The range from `at` to `end` is the packet's payload (after the
  * label), or the start of the payload.

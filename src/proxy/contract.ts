@@ -142,10 +142,14 @@ export interface UnclearPeer {
   /** Whether the waiting frame contains a probe or a probe response. Such a frame may wait only briefly. */
   readonly isUrgent?: boolean;
   /**
-   * Set if the lookup is about the app instead of a peer. The app sent a frame with an unexpected cluster label,
-   * `label`, so the lookup asks the app which label it uses.
+   * Set if the lookup is about the app instead of a peer. The app, or a peer, sent a frame with an unexpected cluster
+   * label, `label`, so the lookup asks the app which label it uses.
    */
-  readonly appFrame?: { readonly label: Uint8Array; readonly transport: 'native' | 'dskit' | 'alertmanager' };
+  readonly appFrame?: {
+    readonly label: Uint8Array;
+    readonly transport: 'native' | 'dskit' | 'alertmanager';
+    readonly isFromPeer?: boolean;
+  };
 }
 
 /**

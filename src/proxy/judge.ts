@@ -18,6 +18,7 @@ import {
   STATE_INDEX,
   VIEW,
 } from '../core/policy/decide.ts';
+import { isUnexpectedLabel } from '../core/policy/learned-label.ts';
 import type { LimitedReason, RejectReason, ShieldReason } from '../core/policy/reason.ts';
 import { ADDRESS_BYTES, parseAddress } from '../core/protocol/address.ts';
 import { sameBytes } from '../core/protocol/label.ts';
@@ -77,6 +78,20 @@ export function stateOfLabel(label: Uint8Array, own: Uint8Array, second = own): 
 export function labelStateAt(context: FenceContext, direction: Direction, label: Uint8Array): FrameState {
   const second = direction === 'inbound' ? context.snapshot().settings.secondLabel : undefined;
   return stateOfLabel(label, ownLabelOf(context, direction), second);
+}
+
+/**
+ * Whether a frame with this label is `sealed`, provided that it is encrypted. The fence trusts the label of its app's
+ * own frames, because it cannot confirm the label with a ping.
+ */
+export function isSealedLabel(context: FenceContext, direction: Direction, label: Uint8Array): boolean {
+  if (label.length === 0 || !learnsWithoutKeys(context)) return false;
+  return direction === 'outbound' || !isUnexpectedLabel(context.snapshot().settings, context.label, label);
+}
+
+/** Whether the fence learns its app's cluster label, and has no gossip keys. */
+export function learnsWithoutKeys(context: FenceContext): boolean {
+  return context.snapshot().settings.learnsLabel === true && context.payload.keyring() === undefined;
 }
 
 /**
@@ -223,7 +238,8 @@ export function recordRuling(
  * one spoofed datagram could cut a member off.
  */
 function learn(context: FenceContext, frame: SeenFrame, peer: CachedPeer, view: number, nowMs: number): void {
-  const { state, handshake } = frame;
+  const { handshake } = frame;
+  const state = frame.state === 'sealed' && (view & VIEW.admitted) !== 0 ? 'own' : frame.state;
   if (state !== 'own' && state !== 'none' && state !== 'foreign') return;
   if (state !== 'foreign' && frame.isProbe?.() === true) return;
   const known = peer.known(context);

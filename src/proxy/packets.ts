@@ -33,6 +33,7 @@ import {
   decideFrame,
   headerToAdd,
   isAboutPeer,
+  isSealedLabel,
   type Keep,
   labelStateAt,
   ownLabelOf,
@@ -154,6 +155,7 @@ class Gate implements PacketGate, SeenFrame {
     this.bytes = length;
     if (keep !== undefined && context.starting() && this.#waits(keep)) return false;
     this.#readLabel(memory, at, at + length);
+    if (this.#isSealed(at + length)) this.state = 'sealed';
     payload.take(memory, this.#bodyAt, at + length, peer);
     const view = viewOf(context, this, peer, nowMs);
     const ruling = decideFrame(context, this, view);
@@ -213,6 +215,13 @@ class Gate implements PacketGate, SeenFrame {
     const peeked = peekPacketLabel(memory.subarray(at, end));
     this.state = peeked.ok ? labelStateAt(this.#context, this.direction, peeked.value.label) : peeked.reason;
     this.#bodyAt = peeked.ok ? at + peeked.value.bodyAt : at;
+  }
+
+  #isSealed(end: number): boolean {
+    const bodyAt = this.#bodyAt;
+    if (bodyAt === this.#packetAt || !hasCiphertextShape(this.#packet[bodyAt], end - bodyAt)) return false;
+    const label = this.#packet.subarray(this.#packetAt + LABEL_HEADER_BYTES, bodyAt);
+    return isSealedLabel(this.#context, this.direction, label) && looksEncrypted(this.#packet.subarray(bodyAt, end));
   }
 
   /**
@@ -311,7 +320,7 @@ class Gate implements PacketGate, SeenFrame {
   /** Sets the fields that describe what to send for an allowed packet. Returns false if nothing is left to send. */
   #send({ decision: { rewrite }, isObserved }: Ruling): boolean {
     const payload = this.#payload;
-    const labelled = rewrite === 'add' || (rewrite === 'keep' && this.state === 'own');
+    const labelled = rewrite === 'add' || (rewrite === 'keep' && this.#bodyAt > this.#packetAt);
     if (!isObserved && payload.mayChange()) {
       const kept = finish(payload.rewrite(labelled));
       if (kept === undefined) return false;

@@ -83,7 +83,7 @@ t.test('a remedy is followed only for an allowed loss that is called cut off', a
   const cutOff = sight(BROKEN, 'CutOff');
   const atAuto = sight(BROKEN, 'CutOff', { configured: { stage: 'auto', source: 'spec' } });
   t.equal(needs(cutOff, withLoss(['gateway_down'])), true);
-  t.equal(needs(atAuto, withLoss(['tls'])), true);
+  t.equal(needs(atAuto, withLoss(['tls'])), false);
   t.equal(needs(atAuto, withLoss(['gateway_down'])), true, 'auto never lowers a stage');
   t.equal(needs(cutOff, withLoss(['stages_apart'])), true);
   t.equal(needs(cutOff, withLoss(['stages_apart'], true)), false);
@@ -100,7 +100,8 @@ t.test('a ring is at observe only if someone has asked for that', async (t) => {
 t.test('the verdict agrees with the tables in both directions', async (t) => {
   for (const verdict of ['CutOff', 'Split', 'Merged', 'Unsure', 'NoPods'])
     t.equal(outcome(sight(WHOLE, verdict)), 'VERDICT', verdict);
-  t.equal(outcome(sight(WHOLE, 'Unsure'), during(['tls'])), '');
+  t.equal(outcome(sight(WHOLE, 'AddressOnly'), during(['tls'])), '');
+  t.equal(outcome(sight(WHOLE, 'AddressOnly')), 'VERDICT');
   t.equal(outcome(sight(BROKEN, 'CutOff'), withLoss()), 'LOST');
   t.equal(outcome(sight(BROKEN, 'Split'), withLoss()), 'LOST, VERDICT');
   t.equal(outcome(sight(BROKEN, 'Split'), LOSS_IN_BOTH), '');
@@ -122,7 +123,6 @@ t.test("a finding about the ring's health needs its cause", async (t) => {
 
 t.test('a remedy is read from the message', async (t) => {
   t.strictSame(remedyIn('Run "ringfence stage accept --fleet".'), { command: ['stage', 'accept', '--fleet'] });
-  t.strictSame(remedyIn('Set tls.unterminated: pass.'), { spec: { tls: { unterminated: 'pass' } }, restarts: false });
   t.equal(remedyIn('See "ringfence status".'), undefined);
 });
 

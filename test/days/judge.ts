@@ -90,7 +90,7 @@ export function judge(sight: Sight, circumstances: Circumstances): Judgement {
     faults.push(`VERDICT: it is CutOff, but Ready is ${ready?.status} (${ready?.reason}): ${ready?.message}`);
 
   const needsHelp = has(circumstances, 'stages_apart') || has(circumstances, 'gateway_down');
-  const isAllowed = has(circumstances, 'tls') || (needsHelp && !circumstances.isUndone);
+  const isAllowed = needsHelp && !circumstances.isUndone;
   return {
     faults,
     isWhole: gapsIn(fenced, freshFromS).length === 0,
@@ -125,7 +125,8 @@ function fittingVerdicts({ fenced, freshFromS }: Sight, circumstances: Circumsta
   if (hasGaps) return ['CutOff', 'Split', 'Unsure', 'NoMergeSeen', ...dead];
   if (remains.length > 0 && fenced.tables.some(({ heartbeats }) => heartbeats))
     return ['Merged', 'Unsure', 'NoMergeSeen', ...dead];
-  return ['Isolated', 'NoMergeSeen', ...dead, ...(isBlind || remains.length > 0 ? ['Unsure'] : [])];
+  const ofTls = has(circumstances, 'tls') ? ['AddressOnly'] : [];
+  return ['Isolated', 'NoMergeSeen', ...ofTls, ...dead, ...(isBlind || remains.length > 0 ? ['Unsure'] : [])];
 }
 
 /** Whether such a fault touches the ring or a node, and has not ended. */
@@ -197,15 +198,10 @@ export function isSpoilt({ fenced, twin, freshFromS }: Sight): boolean {
 export interface Remedy {
   /** The arguments of `ringfence`. */
   readonly command?: readonly string[];
-  readonly spec?: object;
-  /** Whether the members are to be restarted afterwards. */
-  readonly restarts?: boolean;
 }
 
 /** What a reader of the message would do. Undefined if it names nothing that can be done. */
 export function remedyIn(message: string): Remedy | undefined {
-  if (message.includes('tls.unterminated: pass'))
-    return { spec: { tls: { unterminated: 'pass' } }, restarts: /restart/i.test(message) };
   const command = /"(?:kubectl exec -n \S+ \S+ -- )?ringfence ((?:stage|rejoin) [^"]+)"/.exec(message)?.[1];
   return command === undefined ? undefined : { command: command.split(' ') };
 }

@@ -163,13 +163,6 @@ export const LIMITS: readonly Limit[] = [
     },
   },
   {
-    name: 'a fence without certificates rejects TLS',
-    page: 'docs/operate/encryption.md#tls',
-    kinds: LOSSES,
-    mayLast: false,
-    periods: ({ member }, { faults }) => touching(member, faults, 'tls'),
-  },
-  {
     name: "a fence at observe passes on a foreign ring's accusations",
     page: 'docs/design/merges.md#quarantine',
     kinds: LOSSES,

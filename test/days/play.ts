@@ -203,13 +203,11 @@ export class Player {
     if (remedy === undefined || followed.has(JSON.stringify(remedy))) return false;
     followed.add(JSON.stringify(remedy));
     say(`  ${pair.name} follows its remedy: ${message}`);
-    if (remedy.spec) await pair.setSpec(remedy.spec);
     if (remedy.command?.[0] === 'stage') {
       pair.model.recordPossibleStep({ direction: 'down', stage: remedy.command[1] as Stage });
       pair.recordFaults();
     }
     if (remedy.command) say(`  it prints: ${await this.#world.ringfence(remedy.command)}`);
-    if (remedy.restarts) await sleep(STEADY_MS).then(() => pair.roll());
     return true;
   }
 

@@ -851,3 +851,26 @@ t.test('who is admitted is forgotten with the rules that said so, in the very ne
   world.snapshot = createSnapshot({ ...world.snapshot.settings, stage: 'enforce' });
   t.notOk(passes(), 'the same of a stage');
 });
+
+t.test("without keys, ciphertext keeps the app's label, and other labels are rejected", async (t) => {
+  const appLabel = Buffer.from('of-the-app');
+  const learned = { learnsLabel: true, sends: 'own', takes: 'own', wire: 'own', appLabel } as const;
+  const keyless = { keyring: () => undefined };
+  const packet = labelled(seal('label'), appLabel);
+  const isUnchanged = (passed: Uint8Array | undefined) => passed !== undefined && Buffer.from(packet).equals(passed);
+  for (const stage of ['accept', 'label', 'enforce'] as const) {
+    const fresh = scene({ stage, learnsLabel: true }, keyless);
+    t.ok(isUnchanged(fresh.pass(packet, 'outbound')), "the app's first packet needs no learned label");
+    t.equal(fresh.pass(labelled(ACK, appLabel), 'outbound'), undefined, 'the label of plaintext is not trusted');
+    const { pass, rejections } = scene({ stage, ...learned }, keyless);
+    for (const direction of ['inbound', 'outbound'] as const) t.ok(isUnchanged(pass(packet, direction)), direction);
+    pass(labelled(seal('label'), FOREIGN), 'inbound');
+    pass(labelled(ACK, appLabel), 'inbound');
+    t.strictSame(
+      rejections.map(({ reason }) => reason),
+      ['label_foreign', 'label_foreign'],
+    );
+  }
+  t.equal(scene({ learnsLabel: true }).pass(packet, 'outbound'), undefined, 'a fence with keys pings the app instead');
+  t.equal(scene({}, keyless).pass(packet, 'outbound'), undefined, 'configured label modes apply');
+});

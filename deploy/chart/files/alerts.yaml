@@ -668,7 +668,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: {{ if eq $labels.code "join_vetoed" }}A failed join is not retried, because a member or hash ring instance seems foreign.{{ end }}{{ if eq $labels.code "join_needs_keys" }}A join between two members failed while one of them had no fence yet. The fence needs the gossip keys to retry it.{{ end }}'
+          summary: 'Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: {{ if eq $labels.code "join_vetoed" }}A failed join is not retried, because a member or hash ring instance seems foreign.{{ end }}{{ if eq $labels.code "join_needs_keys" }}A join failed, and the fence needs the gossip keys to retry it.{{ end }}'
           description: Run `ringfence status` for the details. {{ if eq $labels.code "join_vetoed" }}If it is yours, add it to the allowlist. Otherwise, turn on quarantine, or forget the instance on the app's ring page.{{ end }}{{ if eq $labels.code "join_needs_keys" }}Give the fence the keys (encryption.keyFiles), or make the app join again.{{ end }}
           runbook_url: docs/oncall/findings.md#ringfencejoinpending
       - alert: RingfenceNoLeader

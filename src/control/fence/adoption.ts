@@ -5,14 +5,14 @@
 
 import { memoize } from '../../base/process/memoize.ts';
 import { isAliveOrSuspect } from '../../core/gossip/members.ts';
-import { hasOutboundTls } from '../../core/policy/counters.ts';
+import { countTls } from '../../core/policy/counters.ts';
 import { listingOf } from '../../core/policy/source.ts';
 import { isBelow, type Stage } from '../../core/policy/stage.ts';
 import { parseAddress } from '../../core/protocol/address.ts';
 import { shellWord } from '../../core/protocol/codec/text.ts';
 import { type FenceConfig, ringIdOf } from '../../inputs/config/resolve.ts';
 import { FenceAdmission } from '../../inputs/discovery/admission.ts';
-import { appSeals } from '../../proxy/app.ts';
+import { lacksKeys } from '../../proxy/app.ts';
 import type { UnclearPeer } from '../../proxy/contract.ts';
 import { type FirstStage, firstStage } from '../adoption/first-stage.ts';
 import type { Evidence } from '../adoption/readiness/evidence.ts';
@@ -28,7 +28,7 @@ import { portsByAddress } from '../identity/member-ports.ts';
 import type { MissingMember } from '../identity/missing-members.ts';
 import type { Fleet } from '../probe/fleet.ts';
 import { createPeerLog, LABEL_LOST_WORDS, STALE_DESTINATION_WORDS } from '../telemetry/log/ring-log.ts';
-import { composeEvidence, type FenceEvidence } from './evidence.ts';
+import { composeEvidence, type FenceEvidence, watchGrowth } from './evidence.ts';
 import { composeIdentity, type FenceIdentity } from './identity.ts';
 import { createOwnAddresses, type OwnAddresses } from './own-addresses.ts';
 import { Pace } from './pace.ts';
@@ -139,6 +139,9 @@ export function composeAdoption(parts: FenceParts, admission: FenceAdmission, be
   const ready = createReadyWatch(path, clock.now);
   const listedPortAt = (address: string) =>
     admission.listedPortAt(address, [own.port, ...interceptedPorts({ config: settings.current, env })]);
+  // Anyone can send TLS, so inbound connections count only if the fence does not see the app's own.
+  const tlsDirection = guardsOutbound(settings.current) ? 'outbound' : 'inbound';
+  const lastTlsMs = watchGrowth(() => countTls(parts.counterBuffers(), tlsDirection), clock.now, 0);
   const evidence = composeEvidence({
     memory,
     probeIntervalMs: pace.intervalMs,
@@ -162,11 +165,11 @@ export function composeAdoption(parts: FenceParts, admission: FenceAdmission, be
     local: own,
     marks: () => marksReport(mode, path.unmarked?.(), own),
     followedStages: () => (unusedPort.isUnused() ? unusedPort.ringStages() : undefined),
-    sealedWithoutKeys: () => appSeals(context) === true && context.payload.keyring() === undefined,
+    sealedWithoutKeys: () => lacksKeys(context),
     hasWrongKeys: parts.inspection.keysMismatch,
     oversizeState: () => largeStateOf(1, gossip, settings.incoming, clock.now()),
     whyBypassed: () => path.whyBypassed?.(),
-    tlsWithoutCertificates: () => settings.current.tls === undefined && hasOutboundTls(parts.counterBuffers()),
+    tlsWithoutCertificates: () => settings.current.tls === undefined && lastTlsMs() > (gossip?.tableMs() ?? 0),
   });
   const memberPorts = memoize((rows: readonly Evidence[]) => portsByAddress(rows, own.port));
   const portAt = (address: string): number =>

@@ -8,10 +8,9 @@
 
 import type { AdvertisedPort } from '../../core/gossip/advertised-port.ts';
 import type { ListenMode } from '../../inputs/config/resolve.ts';
-import { appSeals } from '../../proxy/app.ts';
+import { lacksKeys } from '../../proxy/app.ts';
 import { SILENCE_MS } from '../adoption/readiness/single-member.ts';
 import type { MemberTransport } from '../probe/member-stream.ts';
-import { keyringInUse } from './app-connection.ts';
 import type { FenceParts } from './parts.ts';
 
 /**
@@ -45,7 +44,7 @@ export class AdvertisedPortCheck {
     const nowMs = context.now();
     this.#dueMs = path.appUp() === true ? (this.#dueMs ?? nowMs + SILENCE_MS) : undefined;
     if (this.#dueMs === undefined || nowMs < this.#dueMs || advertised.isReached(nowMs)) return;
-    if (appSeals(context) === true && keyringInUse(context) === undefined) return;
+    if (lacksKeys(context)) return;
     this.#dueMs = nowMs + this.#waitMs;
     const hasAnswered = await this.#requestTable(advertised, mode).catch(() => false);
     this.#waitMs = hasAnswered ? REQUEST_INTERVAL_MS.min : Math.min(2 * this.#waitMs, REQUEST_INTERVAL_MS.max);

@@ -1,6 +1,7 @@
 /**
  * Tracks whether a fence's app sends and accepts a cluster label. This module decides when to probe the app for its
- * label, and applies the result. The state file stores the result. Learning a label never changes the stage.
+ * label, and applies the result. The state file stores the result. Learning a label never changes the stage. If the app
+ * encrypts its gossip and the fence has no keys, the fence trusts the label on the app's own frames.
  *
  * A fence in listen mode does not learn its app's label, although it could ping the app. The app's outbound connections
  * bypass such a fence, so the fence cannot notice a change of label or add a missing label. Suppose that the fence
@@ -15,10 +16,10 @@ import type { AppContact } from '../../core/gossip/open-joins.ts';
 import { type Contact, contactOf } from '../../core/gossip/open-joins.ts';
 import { isUnexpectedLabel } from '../../core/policy/learned-label.ts';
 import { escapeBytes } from '../../core/protocol/codec/text.ts';
-import { appSeals } from '../../proxy/app.ts';
+import { lacksKeys } from '../../proxy/app.ts';
 import { LabelTrials, REFUSED_MS } from '../identity/app-label.ts';
 import { type LabelResponse, pingWithLabel } from '../probe/ping.ts';
-import { type ConnectionParts, keyringInUse, sendToApp } from './app-connection.ts';
+import { type ConnectionParts, sendToApp } from './app-connection.ts';
 import type { FenceParts, LabelVerifier } from './parts.ts';
 import { applyRules, policyOf } from './rules.ts';
 
@@ -30,6 +31,8 @@ const NO_LABEL = new Uint8Array(0);
 const WRONG_LABEL = new TextEncoder().encode('ringfence-checks-once-that-labels-are-verified');
 /** The longest delay between two attempts to find out whether the app verifies labels. */
 const RECHECK_MAX_MS = 5 * 60_000;
+/** An app with peers probes one of them at least this often (dskit, and memberlist's WAN profile). */
+const GOSSIPS_WITHIN_MS = 5_000;
 
 type Parts = ConnectionParts & Pick<FenceParts, 'ring' | 'log' | 'rules' | 'path'>;
 
@@ -44,6 +47,7 @@ export class AppLabelWatch implements LabelVerifier {
   readonly #trials: LabelTrials;
   readonly #backoff = new Backoff(REFUSED_MS, RECHECK_MAX_MS);
   #contact: AppContact | undefined;
+  #lastFrameMs = Number.NEGATIVE_INFINITY;
   #verification: Verification | undefined;
   #recheck: { readonly listenerId: string | undefined; readonly dueMs: number } | undefined;
 
@@ -51,7 +55,7 @@ export class AppLabelWatch implements LabelVerifier {
     this.#parts = parts;
     this.#trials = new LabelTrials({
       clock: parts.env.clock,
-      pingApp: (label, contact) => this.#pingApp(label, contact),
+      pingApp: (label, contact) => this.#tryLabel(label, contact),
       onAnswered: (label, contact) => this.#learn(label, contact),
     });
   }
@@ -73,7 +77,10 @@ export class AppLabelWatch implements LabelVerifier {
     const contact = contactOf(source);
     if (contact === undefined || this.#parts.settings.current.learnedModes.length === 0) return;
     this.#contact = contact;
-    if (this.#isUnexpected(source.label)) void this.verifyLabel(Uint8Array.from(source.label), contact);
+    this.#lastFrameMs = source.atMs;
+    const isSealed = source.label.length > 0 && lacksKeys(this.#parts.context);
+    if (this.#isUnexpected(source.label) || isSealed !== (this.#parts.labels.current.keepsAppLabel === true))
+      void this.verifyLabel(Uint8Array.from(source.label), contact);
     // By default, the fence assumes that the app sets no label. An unlabelled frame agrees with that, so there is no
     // need to verify it by pinging the app.
     else this.#parts.labels.confirmDefault();
@@ -81,9 +88,15 @@ export class AppLabelWatch implements LabelVerifier {
 
   async verifyLabel(label: Uint8Array, contact: AppContact): Promise<void> {
     if (this.#parts.labels.current.learnsLabel !== true) return;
+    if (lacksKeys(this.#parts.context)) return this.#trust(label);
     // A request to check the known label repeats the whole check.
     if (!this.#isUnexpected(label)) this.#verification = undefined;
     await this.#trials.run([label], contact);
+  }
+
+  /** Each trial adds an error to the app's log, so an app whose own frames show its label is not pinged. */
+  async tryPeerLabel(label: Uint8Array, contact: AppContact): Promise<void> {
+    if (!this.#isGossiping()) await this.#trials.run([label], contact);
   }
 
   /**
@@ -105,6 +118,7 @@ export class AppLabelWatch implements LabelVerifier {
     const { labels, path, env } = this.#parts;
     const label = labels.learned?.label ?? NO_LABEL;
     if (label.length === 0 || this.#contact === undefined || this.verifiesLabel() !== undefined) return;
+    if (labels.current.keepsAppLabel) return;
     const listenerId = path.appListenerId?.();
     const isSameRun = this.#recheck !== undefined && this.#recheck.listenerId === listenerId;
     if (path.appUp() !== true || (isSameRun && env.clock.now() < (this.#recheck?.dueMs ?? 0))) return;
@@ -118,40 +132,75 @@ export class AppLabelWatch implements LabelVerifier {
     return isUnexpectedLabel(labels.current, settings.current.label, label);
   }
 
-  async #pingApp(label: Uint8Array, contact: AppContact): Promise<LabelResponse> {
+  #isGossiping(): boolean {
+    return this.#parts.env.clock.now() - this.#lastFrameMs <= GOSSIPS_WITHIN_MS;
+  }
+
+  /**
+   * memberlist checks the label before it decrypts. So without keys, an encrypted error shows that the label is right,
+   * unless the app predates cluster labels and returns that error for any label.
+   */
+  async #tryLabel(label: Uint8Array, contact: AppContact): Promise<LabelResponse> {
     const { context } = this.#parts;
-    if (appSeals(context) === true && keyringInUse(context) === undefined) return 'unknown';
+    if (lacksKeys(context) && this.#isGossiping()) return 'unknown';
+    const response = await this.#pingApp(label, contact);
+    if (response !== 'sealed' || context.payload.keyring() !== undefined) return response;
+    if (label.length === 0) return 'answered';
+    const toWrongLabel = await this.#pingApp(WRONG_LABEL, contact);
+    if (toWrongLabel === 'sealed') return 'closed';
+    return toWrongLabel === 'closed' ? 'answered' : 'unknown';
+  }
+
+  async #pingApp(label: Uint8Array, contact: AppContact): Promise<LabelResponse> {
     // Another program may listen on the same port at another address, so one closed connection proves nothing.
     const responses = new Set<LabelResponse>();
     await sendToApp(this.#parts, contact, async (how, app) => {
       responses.add(await pingWithLabel(how, app, label));
       return responses.has('answered') || undefined;
     });
-    return (['answered', 'unknown', 'closed'] as const).find((response) => responses.has(response)) ?? 'absent';
+    return (
+      (['answered', 'sealed', 'unknown', 'closed'] as const).find((response) => responses.has(response)) ?? 'absent'
+    );
+  }
+
+  async #trust(label: Uint8Array): Promise<void> {
+    const isNew = this.#isUnexpected(label);
+    this.#parts.labels.trust(label);
+    if (isNew) this.#logLabel(label);
+    await this.#applyLabel();
   }
 
   /** The app has just responded to a ping with `label`. */
   async #learn(label: Uint8Array, contact: AppContact): Promise<void> {
     this.#contact = contact;
-    if (!this.#isUnexpected(label) && this.verifiesLabel() !== undefined) return;
+    const { labels, context } = this.#parts;
+    const wasSealed = labels.current.keepsAppLabel === true;
+    if (!this.#isUnexpected(label) && !wasSealed && this.verifiesLabel() !== undefined) return;
     this.#verification = label.length > 0 ? await this.#tryWrongLabel(contact) : undefined;
-    const { settings, labels, context, log } = this.#parts;
     const isNew = this.#isUnexpected(label);
     const tookAny = labels.learned?.takesAny === true;
     // A dskit app can set a cluster label without verifying the labels that it receives. No other app can. The kernel
     // fallback relies on the app's verification, so assume the worst until the app has shown it.
     const mayTakeAny = isNew ? label.length > 0 && contact.transport === 'dskit' : tookAny;
     const takesAny = this.#verification === undefined ? mayTakeAny : !this.#verification.verifies;
-    if (!isNew && takesAny === tookAny) return;
+    if (!isNew && !wasSealed && takesAny === tookAny) return;
     labels.learn(label, context.snapshot().settings.stage, takesAny);
+    this.#logLabel(label, this.#verification?.verifies === false ? ', and also accepts any other label' : '');
+    await this.#applyLabel();
+  }
+
+  #logLabel(label: Uint8Array, alsoOthers = ''): void {
     const text = escapeBytes(label, label.length);
-    const alsoOthers = this.#verification?.verifies === false ? ', and also accepts any other label' : '';
     const message =
       label.length > 0
         ? `the app sets the cluster label "${text}"${alsoOthers}`
         : 'the app no longer sets a cluster label';
-    log('info', message, { appLabel: text });
-    await applyRules(this.#parts, { policy: policyOf(settings.current, labels.current) });
+    this.#parts.log('info', message, { appLabel: text });
+  }
+
+  #applyLabel(): Promise<void> {
+    const { settings, labels } = this.#parts;
+    return applyRules(this.#parts, { policy: policyOf(settings.current, labels.current) });
   }
 
   /** Resolves to undefined if the app neither responds nor closes the connection. */

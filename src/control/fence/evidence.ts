@@ -44,7 +44,7 @@ import {
   rejectedTraffic,
 } from '../adoption/readiness/rejected-traffic.ts';
 import { isSingleMemberRing } from '../adoption/readiness/single-member.ts';
-import { answerLifeMs, type Situation } from '../adoption/readiness/situation.ts';
+import { answerLifeMs, isWithinWindow, lacksSecrets, type Situation } from '../adoption/readiness/situation.ts';
 import { spareAddresses } from '../adoption/readiness/spare-addresses.ts';
 import { stageAbove } from '../adoption/stage-guard.ts';
 import type { ProbeTarget } from '../probe/prober.ts';
@@ -274,8 +274,12 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
       return seen.removable;
     },
     knownAddresses() {
-      const { situation, records } = currentSnapshot();
-      return knownAddresses(withIdlePods(situation), records, situation.stage);
+      const { situation, records, admission } = currentSnapshot();
+      // If gossip is unreadable, the allowed addresses that the app sends to stand in for the member table.
+      const dialled = (lacksSecrets(situation) ? parts.peers.records(situation.nowMs) : [])
+        .filter(({ address, lastSentMs }) => isWithinWindow(lastSentMs, situation) && admission.admits(address))
+        .map(({ address }) => address);
+      return knownAddresses(withIdlePods(situation), records, situation.stage, dialled);
     },
     isSpare: (address) => currentSnapshot().spare.has(address),
     isIdle: (address) => currentSnapshot().idleAddresses.has(address),
@@ -287,6 +291,8 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
       // The fence needs pings only to check whether its own stage changes are safe. If its app does not use the gossip
       // port, the fence makes no such checks. It follows the stages of the ring's other fences instead.
       if (situation.followedStages !== undefined) return [];
+      // An app that speaks TLS would only log an error for each ping.
+      if (situation.tlsWithoutCertificates?.()) return [];
       // A dual-stack pod has two addresses, but its app gossips at only one. Skip an address of such a pod if gossip
       // lists no member there. A ping to the unused address would be refused, and that pod's fence would then report
       // its app as down.
@@ -489,12 +495,12 @@ function takeSnapshot(
 }
 
 /**
- * Watches the eviction counter that `count` reads. The returned function gives the time at which it last saw the
- * counter grow, or 0 if never. It is safe to notice growth late: the eviction then seems more recent, so it blocks
- * stage changes for longer.
+ * Watches the counter that `count` reads. The returned function gives the time at which it last saw the counter grow,
+ * or 0 if never. It is safe to notice growth late: the event then seems more recent, so it blocks stage changes for
+ * longer.
  */
-function watchGrowth(count: () => number, now: () => number): () => number {
-  let known = count();
+export function watchGrowth(count: () => number, now: () => number, initial = count()): () => number {
+  let known = initial;
   let grownMs = 0;
   return () => {
     const current = count();

@@ -207,9 +207,11 @@ export function composeIdentity(parts: Parts, adoption: AdoptionParts): FenceIde
   return {
     async lookUp(peer) {
       const { address, appFrame } = peer;
-      if (appFrame !== undefined)
-        await parts.appLabel.verifyLabel(appFrame.label, { address, transport: appFrame.transport });
-      else if (peer.mayHaveLeft === true) {
+      if (appFrame !== undefined) {
+        const contact = { address, transport: appFrame.transport };
+        if (appFrame.isFromPeer) await parts.appLabel.tryPeerLabel(appFrame.label, contact);
+        else await parts.appLabel.verifyLabel(appFrame.label, contact);
+      } else if (peer.mayHaveLeft === true) {
         await known.findMembersAt(address);
         await owners.check(address);
       } else await Promise.all([known.lookUp(peer), owners.check(address)]);

@@ -17,6 +17,7 @@ export function knownAddresses(
   evidence: readonly Evidence[],
   records: readonly LabelTimes[],
   stage: Stage,
+  presumedMembers: readonly string[] = [],
 ): KnownAddresses {
   const isMember = (row: Evidence) =>
     isAliveOrSuspect(row) && !mayBeForeignMember(row) && (row.admitted || row.ownMs > 0);
@@ -30,7 +31,11 @@ export function knownAddresses(
   // Never block an alive member's address. The evidence that the address is foreign may be about its previous owner.
   for (const address of members) listed.delete(address);
   const blocked = addressesOf([...evidence.filter(isBlocked), ...showedForeignLabel]);
-  return { members, foreign: blocked.filter((address) => listed.has(address)) };
+  const presumed = presumedMembers.filter((address) => !blocked.includes(address));
+  return {
+    members: [...new Set([...members, ...presumed])].sort(),
+    foreign: blocked.filter((address) => listed.has(address)),
+  };
 }
 
 function addressesOf(rows: readonly { readonly address: string }[]): readonly string[] {

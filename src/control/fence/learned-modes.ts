@@ -1,4 +1,10 @@
-import { type AppModes, appModesOf, type LearnedLabel, learnedAt } from '../../core/policy/learned-label.ts';
+import {
+  type AppModes,
+  appModesOf,
+  type LearnedLabel,
+  learnedAt,
+  trustedLabel,
+} from '../../core/policy/learned-label.ts';
 import type { Stage } from '../../core/policy/stage.ts';
 import type { FenceConfig } from '../../inputs/config/resolve.ts';
 import type { FenceSettings } from './settings.ts';
@@ -44,6 +50,10 @@ export class LearnedModes {
 
   learn(label: Uint8Array, stage: Stage, takesAny: boolean): void {
     this.#set({ ...learnedAt(stage, label, this.#learned), ...(takesAny && { takesAny }) });
+  }
+
+  trust(label: Uint8Array): void {
+    this.#set(trustedLabel(label));
   }
 
   #set(learned: LearnedLabel): void {

@@ -134,6 +134,8 @@ export interface LabelVerifier {
    * applied the result. Never rejects.
    */
   verifyLabel(label: Uint8Array, contact: AppContact): Promise<void>;
+  /** Like `verifyLabel`, for the label of a peer's stream that the fence cannot decrypt. */
+  tryPeerLabel(label: Uint8Array, contact: AppContact): Promise<void>;
   /** Whether the app rejects other cluster labels. Undefined unless the app has shown this since it last started. */
   verifiesLabel(): boolean | undefined;
 }

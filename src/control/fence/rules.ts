@@ -33,9 +33,9 @@ export function policyOf(
 ): Omit<PolicySettings, 'stage'> {
   const { pushPullNodes, userStateBytes, decompressedBytes } = streams.limits;
   // When the rules change, an omitted field keeps its old value. So reset the optional fields explicitly.
-  const labelModes = { learnsLabel: undefined, appLabel: undefined, takesAny: undefined, ...modes };
+  const unset = { learnsLabel: undefined, appLabel: undefined, takesAny: undefined, keepsAppLabel: undefined };
   const shieldLimits = { pushPullNodes, userStateBytes, decompressedBytes };
-  return { ...labelModes, secondLabel, isLabelShared, unterminatedTls, shield, shieldLimits };
+  return { ...unset, ...modes, secondLabel, isLabelShared, unterminatedTls, shield, shieldLimits };
 }
 
 /** Holds the current rules, and the lookup tables that the main thread derives from them. */

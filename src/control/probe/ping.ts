@@ -388,10 +388,10 @@ const READ_MAX_BYTES = 4 * 1024;
 
 /**
  * What a member did with a TCP ping. `closed`: it closed the connection without a response, as memberlist does if the
- * cluster label is wrong. `absent`: nothing accepted the connection. `unknown`, such as after a timeout, says nothing
- * about the label.
+ * cluster label is wrong. `sealed`: the fence cannot decrypt the response. `absent`: nothing accepted the connection.
+ * `unknown`, such as after a timeout, says nothing about the label.
  */
-export type LabelResponse = 'answered' | 'closed' | 'absent' | 'unknown';
+export type LabelResponse = 'answered' | 'closed' | 'sealed' | 'absent' | 'unknown';
 
 /** Sends a TCP ping that carries `label`. An empty `label` means no label. Never rejects. */
 export async function pingWithLabel(
@@ -403,7 +403,7 @@ export async function pingWithLabel(
   const labelMode = label.length > 0 ? 'own' : 'none';
   const result = await pingAs({ ...options, label, labelMode, seal: keyring && { keyring, aad: label } }, member);
   if (result.outcome === 'answered') return 'answered';
-  if (result.because === 'absent') return 'absent';
+  if (result.because === 'absent' || result.because === 'sealed') return result.because;
   return result.outcome === 'silent' && result.because === undefined ? 'closed' : 'unknown';
 }
 

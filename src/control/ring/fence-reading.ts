@@ -15,6 +15,7 @@ import { mergeAlarmsOf, mergeWarningsOf } from '../fence/merge-findings.ts';
 import { type MatchedTraffic, matchedTrafficOf } from '../fence/own-senders.ts';
 import { bypassOf, type FenceState, type KernelPathState, nextStage, readyToAdvance } from '../fence/state.ts';
 import { isPortUnconfirmed, type MissedPort, missedPortsOf } from '../fence/unfenced-ports.ts';
+import { type UnreadProtection, unreadProtectionOf } from '../fence/unread-protection.ts';
 import type { Symptoms } from '../health/symptoms.ts';
 import type { CutOff } from '../identity/cut-off.ts';
 import { REJECTION_ROWS_MAX, type RejectionRow } from '../telemetry/recent-rejections.ts';
@@ -83,6 +84,7 @@ export interface FenceReading {
    * wait for a table to arrive.
    */
   readonly whyUnreadable: string | undefined;
+  readonly unreadProtection: UnreadProtection | undefined;
   /**
    * Whether any rules define which members belong to the ring. Without them, another ring can be recognised only by its
    * label.
@@ -152,6 +154,7 @@ export function readFence(fence: FenceState, nowMs: number): FenceReading {
     whyUnreadable:
       whyUnreadable(situation) ??
       (keepsOtherLabel ? appLabelMismatch(situation.appLabel, situation.labelModes.sends) : undefined),
+    unreadProtection: unreadProtectionOf(fence),
     hasIdentityRules: gossip?.hasIdentityRules() ?? false,
     warmingUp: gossip?.warmingUp(nowMs) ?? true,
     cutOffs: fence.adoption.cutOffs(),

@@ -314,12 +314,10 @@ export function readFrames(buffers: readonly ArrayBufferLike[]): CounterReading[
   return counted({ rows: rowsOfAll.frames, values });
 }
 
-/**
- * Whether the app has opened a TLS connection that the fence did not terminate. Inbound TLS proves nothing, because
- * anyone can send it.
- */
-export function hasOutboundTls(buffers: readonly ArrayBufferLike[]): boolean {
-  return readFrames(buffers).some(({ direction, transport }) => direction === 'outbound' && transport === 'tls');
+/** Counts the TLS connections that the fence did not terminate. */
+export function countTls(buffers: readonly ArrayBufferLike[], direction: Direction): number {
+  const rows = readFrames(buffers).filter((row) => row.direction === direction && row.transport === 'tls');
+  return rows.reduce((sum, { value }) => sum + value, 0);
 }
 
 /** Returns the same as `readCounters(buffers).quarantined.stripped`, without reading the other counters. */

@@ -25,8 +25,11 @@ export type Kind = (typeof KINDS)[number];
 export const LABEL_STATES = ['own', 'none', 'foreign', 'malformed', 'opaque'] as const;
 export type LabelState = (typeof LABEL_STATES)[number];
 
-/** Like LABEL_STATES, but with one value for each kind of header error in place of `malformed`. */
-export const FRAME_STATES = ['own', 'none', 'foreign', 'opaque', ...MALFORMED_REASONS] as const;
+/**
+ * Like LABEL_STATES, but with one value for each kind of header error in place of `malformed`. `sealed`: the frame is
+ * encrypted with the app's own cluster label, and the fence has no keys. It is reported as `own`.
+ */
+export const FRAME_STATES = ['own', 'none', 'foreign', 'opaque', 'sealed', ...MALFORMED_REASONS] as const;
 export type FrameState = (typeof FRAME_STATES)[number];
 
 /** A state's position in FRAME_STATES. */
@@ -39,6 +42,7 @@ export function isMalformed(state: FrameState): state is MalformedReason {
 }
 
 export function labelStateOf(state: FrameState): LabelState {
+  if (state === 'sealed') return 'own';
   return isMalformed(state) ? 'malformed' : state;
 }
 
@@ -245,12 +249,14 @@ type StageVerdict =
   | { readonly verdict: 'pass'; readonly rewrite: Rewrite }
   | { readonly verdict: 'reject'; readonly reason: RejectReason };
 
+const UNCHANGED: StageVerdict = { verdict: 'pass', rewrite: 'keep' };
+
 /**
  * Returns what one stage does with a frame. Checks the cluster label and the peer first, and then whether the frame
  * contains an exploit.
  */
 export function verdictAt(stage: Stage, facts: FrameFacts, view: PeerView, settings: PolicySettings): StageVerdict {
-  if (stage === 'observe') return { verdict: 'pass', rewrite: 'keep' };
+  if (stage === 'observe') return UNCHANGED;
   const byLabel = labelVerdict(stage, facts, view, settings);
   if (byLabel.verdict === 'reject' || facts.exploit === undefined || !settings.shield) return byLabel;
   return { verdict: 'reject', reason: facts.exploit };
@@ -269,8 +275,12 @@ function labelVerdict(
   if (state === 'foreign') return { verdict: 'reject', reason: 'label_foreign' };
   if (state === 'opaque') {
     if (settings.unterminatedTls === 'reject') return { verdict: 'reject', reason: 'tls_unterminated' };
-    return direction === 'outbound' ? outboundVerdict(view, 'keep') : admissionVerdict(view, 'keep');
+    // The fence cannot ping a member that speaks TLS, so its silence is no sign of a new owner.
+    return direction === 'outbound' && view.proven ? UNCHANGED : admissionVerdict(view, 'keep');
   }
+  // memberlist authenticates the label as associated data. So only a member with the app's label can decrypt the
+  // frame, whatever the address sent earlier, and the fence cannot replace the label.
+  if (state === 'sealed') return view.admitted ? UNCHANGED : { verdict: 'reject', reason: 'peer_not_admitted' };
   if (direction === 'outbound')
     return outboundVerdict(view, rewriteTo(wireLabelMode(stage, wire), state, appLabel !== undefined));
   const rewrite = takes === 'any' ? 'keep' : rewriteTo(takes, state, (appLabel ?? secondLabel) !== undefined);

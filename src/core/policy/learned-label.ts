@@ -23,6 +23,8 @@ export interface LearnedLabel {
    * fence would not notice.
    */
   readonly takesAny?: boolean;
+  /** Whether the app encrypts with this label, and the fence has no keys. Not stored: the app's next frame shows it. */
+  readonly isSealed?: boolean;
 }
 
 /** Which cluster labels the app sends and accepts, according to the configuration and to what the fence has learned. */
@@ -39,6 +41,8 @@ export interface AppModes extends LabelModes {
   readonly appLabel?: Uint8Array | undefined;
   /** Whether the app also accepts labels other than its own. */
   readonly takesAny?: boolean | undefined;
+  /** Whether the app's label stays on the wire at every stage, because the fence lacks the keys to replace it. */
+  readonly keepsAppLabel?: boolean | undefined;
 }
 
 interface WrittenModes {
@@ -62,6 +66,11 @@ export function learnedAt(stage: Stage, label: Uint8Array, before: LearnedLabel 
   return { label, wire: stage === 'accept' && before !== undefined ? before.wire : modeOf(label) };
 }
 
+/** Returns the LearnedLabel for an app whose gossip the fence cannot decrypt. Its peers need the label unchanged. */
+export function trustedLabel(label: Uint8Array): LearnedLabel {
+  return { label, wire: modeOf(label), isSealed: label.length > 0 };
+}
+
 /** Returns which cluster labels the app sends and accepts. Configured values override those that the fence learned. */
 export function appModesOf(written: WrittenModes, learned: LearnedLabel | undefined): AppModes {
   const { label, labelModes, learnedModes } = written;
@@ -73,6 +82,7 @@ export function appModesOf(written: WrittenModes, learned: LearnedLabel | undefi
     ...Object.fromEntries(learnedModes.map((mode) => [mode, found[mode]])),
     learnsLabel: true,
     ...(learned?.takesAny && { takesAny: true }),
+    ...(learned?.isSealed && { keepsAppLabel: true }),
     ...(shown.length > 0 && !sameBytes(shown, label) && { appLabel: shown }),
   };
 }
@@ -84,6 +94,11 @@ export function appModesOf(written: WrittenModes, learned: LearnedLabel | undefi
 export function isUnexpectedLabel(modes: AppModes, ringLabel: Uint8Array, label: Uint8Array): boolean {
   if (modes.learnsLabel !== true) return false;
   return modes.sends === 'none' ? label.length > 0 : !sameBytes(label, modes.appLabel ?? ringLabel);
+}
+
+/** Whether the fence replaces the app's label with the ring's, at `accept` or higher. */
+export function replacesAppLabel({ appLabel, keepsAppLabel }: AppModes): boolean {
+  return appLabel !== undefined && keepsAppLabel !== true;
 }
 
 function modeOf(label: Uint8Array): LabelMode {

@@ -108,7 +108,7 @@ const tls = z
       ),
     unterminated: z
       .enum(['reject', 'pass'])
-      .default('reject')
+      .default('pass')
       .describe(
         'How to handle TLS connections that the fence does not terminate, at accept or higher. Their cluster label is unreadable. With pass, the allowlist still applies.',
       ),

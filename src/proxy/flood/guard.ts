@@ -265,7 +265,9 @@ export class FloodGuard {
       this.#detach();
       return false;
     }
-    const { label, loopbackPasses } = this.#options;
+    const { loopbackPasses } = this.#options;
+    const { appLabel, keepsAppLabel } = this.#rules.policy;
+    const label = (keepsAppLabel && appLabel) || this.#options.label;
     const filter = { label, loopbackPasses, samplePerThousand: SAMPLE_PER_THOUSAND };
     const program = buildFloodFilter({ ...filter, unlabelled });
     // net.core.optmem_max limits the memory of a socket's filter. If it is too low, fall back to a filter without

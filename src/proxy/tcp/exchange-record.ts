@@ -8,6 +8,7 @@ import type { StreamHeader, Transport } from '../../core/protocol/stream-header.
 import type { AcceptedStream, FenceContext, UnclearPeer } from '../contract.ts';
 import {
   type CachedPeer,
+  isSealedLabel,
   judge,
   judgeLate,
   type LateReason,
@@ -17,6 +18,7 @@ import {
   type SeenFrame,
   unclearPeerOf,
 } from '../judge.ts';
+import { isEncryptedStream } from './header.ts';
 import { OutcomeWatch } from './outcome.ts';
 import { PROGRESS, type SlotProgress } from './slots.ts';
 
@@ -206,9 +208,13 @@ export class ExchangeRecord {
     if (verdict === 'reject' && reason !== undefined) this.outcome.rejected(reason);
   }
 
-  #stateOf({ transport, label, malformed }: StreamHeader): FrameState {
+  #stateOf(header: StreamHeader): FrameState {
+    const { transport, label, malformed } = header;
+    const { direction } = this.#stream;
     if (malformed !== undefined) return malformed;
-    return transport === 'tls' ? 'opaque' : labelStateAt(this.#context, this.#stream.direction, label);
+    if (transport === 'tls') return 'opaque';
+    if (isEncryptedStream(header) && isSealedLabel(this.#context, direction, label)) return 'sealed';
+    return labelStateAt(this.#context, direction, label);
   }
 
   #frame(

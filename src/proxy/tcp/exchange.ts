@@ -17,12 +17,12 @@ import { detectTransport, type StreamHeader } from '../../core/protocol/stream-h
 import { sizeOf, type Work } from '../../core/protocol/work.ts';
 import { noteDialOfApp } from '../app.ts';
 import type { AcceptedStream, Endpoint } from '../contract.ts';
-import { headerToAdd, isAboutPeer } from '../judge.ts';
+import { headerToAdd, isAboutPeer, learnsWithoutKeys } from '../judge.ts';
 import type { Timer } from '../timers.ts';
 import { type Held, HeldRequest, type HeldRequestHandler, type HoldRefusal } from './buffer.ts';
 import type { ExchangeParts } from './exchange-parts.ts';
 import { ExchangeRecord } from './exchange-record.ts';
-import { createHeaderTap, type HeaderHandler, HeaderReader, isPingStream } from './header.ts';
+import { createHeaderTap, type HeaderHandler, HeaderReader, isEncryptedStream, isPingStream } from './header.ts';
 import { StreamPayload } from './payload.ts';
 import { rejectStream } from './reject.ts';
 import { type FlowOf, passing, startRelay, type Transform, transforming } from './relay.ts';
@@ -245,21 +245,26 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
 
   /**
    * If the app's stream has an unexpected cluster label, the exchange waits while the fence checks whether the app has
-   * changed its label. An exchange waits for this at most once. Returns whether the exchange is now waiting.
+   * changed its label. A peer's stream waits too if the fence cannot decrypt it: an app that joins no peer reveals no
+   * label, and the fence could not retry the peer's join later. An exchange waits for this at most once. Returns
+   * whether the exchange is now waiting.
    */
-  #waitForApp({ label, transport, kind, bodyAt, malformed }: StreamHeader, head: Buffer, again: () => void): boolean {
+  #waitForApp(header: StreamHeader, head: Buffer, again: () => void): boolean {
+    const { label, transport, kind, bodyAt, malformed } = header;
     const { context } = this.#parts;
+    const isFromPeer = this.#stream.direction === 'inbound';
     const isReadable = malformed === undefined && transport !== 'tls' && transport !== 'unknown';
-    if (this.#waitedForApp || this.#stream.direction === 'inbound' || !isReadable) return false;
+    if (this.#waitedForApp || !isReadable) return false;
+    if (isFromPeer && !(isEncryptedStream(header) && learnsWithoutKeys(context))) return false;
     if (!isUnexpectedLabel(context.snapshot().settings, context.label, label)) return false;
     this.#waitedForApp = true;
     // The fence is about to query the app to check its cluster label. If the app encrypts its gossip, the query must be
     // encrypted too. This may be the first frame from the app, so record now whether it is encrypted.
-    noteDialOfApp(context, kind, head.subarray(bodyAt));
+    if (!isFromPeer) noteDialOfApp(context, kind, head.subarray(bodyAt));
     const peer = {
       ...this.#record.unclearPeer(false),
-      needsNewAnswer: true,
-      appFrame: { label: Uint8Array.from(label), transport },
+      needsNewAnswer: !isFromPeer,
+      appFrame: { label: Uint8Array.from(label), transport, isFromPeer },
     };
     return context.pendingFrames.wait(peer, 0, () => {
       if (!this.#isDisplaced) again();
@@ -280,7 +285,7 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
     }
     const isProbe = isPingStream(header, head);
     const { reason } = this.#record.preview(header, isProbe);
-    const checksMember = this.#record.checksMember();
+    const checksMember = this.#record.checksMember() && header.transport !== 'tls';
     // If a request may carry broadcasts or ring state, the fence must check that the member still has its address. The
     // fence cannot tell what a dskit packet carries until it has read the whole packet. So for a packet, `requestHeld`
     // does the check later.
@@ -370,8 +375,8 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
    * Whether the request may carry broadcasts or the state that a push/pull exchanges. Such data must reach only the
    * member that the app dialled.
    */
-  #needsMember({ kind }: StreamHeader, scan: StreamScan | undefined, isProbe = false): boolean {
-    if (!this.#record.checksMember()) return false;
+  #needsMember({ kind, transport }: StreamHeader, scan: StreamScan | undefined, isProbe = false): boolean {
+    if (!this.#record.checksMember() || transport === 'tls') return false;
     // A packet with broadcasts needs proof that the right member accepted the connection. If the TCP handshake will
     // provide that proof anyway (protocol/ring-tag.ts), assume that the packet has broadcasts. That is cheaper than
     // decoding it.

@@ -112,6 +112,10 @@ export function hasMessage({ transport, malformed }: StreamHeader): boolean {
   return malformed === undefined && transport !== 'tls' && transport !== 'unknown';
 }
 
+export function isEncryptedStream({ kind, messageType }: StreamHeader): boolean {
+  return kind === 'stream' && messageType === MESSAGE_TYPE.encrypt;
+}
+
 /**
  * Whether the stream is a ping, judging by the header and the first bytes after it. An encrypted ping is detected later
  * (StreamScan.isProbe).

@@ -7,6 +7,7 @@ import { whoText } from '../../control/adoption/readiness/texts.ts';
 import { mergeAlarmsOf } from '../../control/fence/merge-findings.ts';
 import { type FenceState, guardsOutbound } from '../../control/fence/state.ts';
 import { interceptedPorts, missedPortsOf, otherPortsNote } from '../../control/fence/unfenced-ports.ts';
+import { unreadProtectionOf } from '../../control/fence/unread-protection.ts';
 import { hasWrongAppKey } from '../../control/ring/deviations.ts';
 import type { GatewayState } from '../../control/telemetry/gateway-state.ts';
 import { peerTextOf } from '../../control/telemetry/peer-text.ts';
@@ -16,6 +17,7 @@ import { isAliveOrSuspect } from '../../core/gossip/members.ts';
 import { PART_RINGS_TEXT } from '../../core/gossip/merge/texts.ts';
 import { whyText } from '../../core/gossip/seals.ts';
 import { readCounters } from '../../core/policy/counters.ts';
+import { replacesAppLabel } from '../../core/policy/learned-label.ts';
 import { listingOf } from '../../core/policy/source.ts';
 import { escapeBytes, escapeText } from '../../core/protocol/codec/text.ts';
 import { type Finding, found, ranked } from './finding.ts';
@@ -111,12 +113,21 @@ function warningsOf(fence: FenceState, { gateway }: FenceSurroundings): Candidat
       found('met_other_ring', `${escapeText(met.name)} (${met.address})`, ''),
     stateSizeFinding(fence),
     config.labelWarning !== undefined && found('suspicious_label', config.labelWarning),
-    ...(stage === 'enforce' ? keptOut(fence) : [found('not_protected', stage), halfLabelled(fence)]),
+    notProtected(fence),
+    ...(stage === 'enforce' ? keptOut(fence) : [halfLabelled(fence)]),
     ...admissionFindings(fence, gateway?.peerText ?? peerTextOf(config.sources)),
     ...firstPeers(adoption.evidence.staleDestinations(), (row, more) =>
       found('stale_destination', { who: whoText(row), left, agoMs: context.now() - row.leftMs, more }, row.address),
     ),
   ];
+}
+
+/** A ring that is protected by address only cannot advance, and its verdict already says how it is protected. */
+function notProtected(fence: FenceState): Finding | false {
+  const stage = fence.adoption.machine.stage();
+  const protection = unreadProtectionOf(fence);
+  if (protection === 'none') return found('not_protected', 'unreadable');
+  return protection === undefined && stage !== 'enforce' && found('not_protected', stage);
 }
 
 function ownMembers({ evidence }: FenceState['adoption']): readonly Evidence[] {
@@ -171,7 +182,10 @@ function notesOf(fence: FenceState): Candidates {
   const isActive = stage !== 'observe';
   const { appLabel } = labelModes;
   return [
-    isActive && appLabel !== undefined && found('label_replaced', escapeBytes(appLabel, appLabel.length)),
+    isActive &&
+      appLabel &&
+      replacesAppLabel(labelModes) &&
+      found('label_replaced', escapeBytes(appLabel, appLabel.length)),
     config.isLabelShared && found('admits_by_address'),
     isActive && !context.admission().hasRules && found('no_admission_rules', stage),
     whyFixed !== undefined && found('label_fixed', whyFixed),
@@ -185,12 +199,9 @@ function notesOf(fence: FenceState): Candidates {
   ];
 }
 
-function whyLabelIsFixed({ config, adoption }: FenceState): string | undefined {
+function whyLabelIsFixed({ config }: FenceState): string | undefined {
   const { learnedModes, mode, inspectBytesPerSecond } = config;
-  if (learnedModes.includes('sends') && learnedModes.includes('takes')) {
-    const { sealedWithoutKeys } = adoption.evidence.situation();
-    return sealedWithoutKeys ? 'gossip is encrypted and the fence has no keys (encryption.keyFiles)' : undefined;
-  }
+  if (learnedModes.includes('sends') && learnedModes.includes('takes')) return undefined;
   if (mode.kind === 'listen') return "it does not see the app's outbound connections";
   if (inspectBytesPerSecond === 0) return 'inspection is off';
   return `${learnedModes.includes('sends') ? 'app.takes' : 'app.sends'} is set explicitly`;

@@ -148,9 +148,19 @@ function blind(reading: RingReading, alive: AliveMembers): Finding | undefined {
   const fences = reading.fences.filter(({ isIdle }) => !isIdle);
   if (alive.length > 0 && fences.some(({ knowsMembers }) => knowsMembers)) return undefined;
   const [unreadable] = fences.flatMap(({ whyUnreadable }) => whyUnreadable ?? []);
+  const protections = fences.map(({ unreadProtection }) => unreadProtection);
+  const isUnprotected = protections.includes('none');
+  const isFiltering = fences.every(({ stage }) => stage !== 'observe');
+  if (unreadable !== undefined && protections.includes('address') && isFiltering && !isUnprotected)
+    return found('address_only', { ring, unreadable });
   const isNew = fences.some(({ inspects, warmingUp, hasWrongKeys }) => inspects && warmingUp && !hasWrongKeys);
   if (isNew && unreadable === undefined) return found('still_looking', { ring, who: [], alive: alive.length });
-  return found('members_unknown', { ring, unreadable, inspects: fences.some(({ inspects }) => inspects) });
+  return found('members_unknown', {
+    ring,
+    unreadable,
+    isUnprotected,
+    inspects: fences.some(({ inspects }) => inspects),
+  });
 }
 
 /**

@@ -157,7 +157,7 @@ function unmetPrerequisites(facts: HandoverFacts): string[] {
 function missingEvidence({ members, unreported }: HandoverFacts): string[] {
   const undetectable = members.filter(({ whyUndetectable }) => whyUndetectable !== undefined);
   const reasons = groups(undetectable, ({ whyUndetectable = '' }) => whyUndetectable).map(
-    (same) => `The label of ${namesOf(same)} cannot be detected, because ${same[0].whyUndetectable}.`,
+    (same) => `The label of ${namesOf(same)} cannot be checked, because ${same[0].whyUndetectable}.`,
   );
   if (unreported.length > 0) {
     reasons.push(

@@ -1,4 +1,4 @@
-/** A fence with the gossip keys asks an encrypting app for its label. The app is played on loopback. */
+/** A fence learns the label of an encrypting app, which is a mock on loopback. */
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { createKeyring, openSealedStream, sealStream } from '../../../src/core/protocol/encryption.ts';
@@ -6,6 +6,7 @@ import { encodeLabelHeader } from '../../../src/core/protocol/label.ts';
 import { decodeMessage, encodeMessage } from '../../../src/core/protocol/messages.ts';
 import { noteStreamOfApp } from '../../../src/proxy/app.ts';
 import { OWN_NETWORK } from '../../../src/proxy/network.ts';
+import { appFrame } from '../../core/gossip/frames.ts';
 import { pushPull } from '../../proxy/messages.ts';
 import { startRecorder, until } from '../../proxy/sockets.ts';
 import { configOf } from './config-kit.ts';
@@ -17,23 +18,27 @@ const LABEL = Buffer.from('of-its-own-making');
 const CONTACT = { address: '10.0.0.2', transport: 'native' } as const;
 const INTERFACES = { eth0: [{ family: 'IPv4', address: '127.0.0.1', internal: false }] };
 
-/** Answers only pings that have LABEL in the header and as associated data, as memberlist does. */
-function startApp() {
+/**
+ * Answers only pings that have LABEL in the header and as associated data, as memberlist does. Other messages with that
+ * header get an encrypted error. An app that predates labels sends the error whatever the header.
+ */
+function startApp(predatesLabels = false) {
   const header = Buffer.from(encodeLabelHeader(LABEL));
   return startRecorder(({ socket, received }) =>
     socket.on('data', () => {
       const opened = openSealedStream(KEYS, received().subarray(header.length), LABEL);
-      const isOurs = received().subarray(0, header.length).equals(header) && opened.ok && opened.value.form === 'label';
-      const ping = isOurs ? decodeMessage(opened.value.plain) : undefined;
-      if (!ping?.ok || ping.value.type !== 'ping') return void socket.end();
+      if (!predatesLabels && !received().subarray(0, header.length).equals(header)) return void socket.end();
+      const ping = opened.ok && opened.value.form === 'label' ? decodeMessage(opened.value.plain) : undefined;
+      if (!ping?.ok || ping.value.type !== 'ping')
+        return void socket.end(sealStream(KEYS, encodeMessage({ type: 'err', Error: 'not encrypted' }), LABEL, 1, 0));
       const ack = encodeMessage({ type: 'ackResp', SeqNo: ping.value.SeqNo, Payload: new Uint8Array(0) });
       socket.end(sealStream(KEYS, ack, LABEL, 1, 0));
     }),
   );
 }
 
-async function scene(t: Test, stage: string, hasKeys = true) {
-  const app = await startApp();
+async function scene(t: Test, stage: string, hasKeys = true, predatesLabels = false) {
+  const app = await startApp(predatesLabels);
   t.teardown(() => app.close());
   const keyFiles = hasKeys ? [join(t.testdir({ key: KEY.toString('base64') }), 'key')] : [];
   const config = configOf({ stage, transparent: { port: app.port }, encryption: { keyFiles } });
@@ -52,10 +57,30 @@ for (const stage of ['observe', 'enforce']) {
   });
 }
 
-t.test('without the keys the app is not asked', async (t) => {
+t.test("without the keys, the label of the app's own frames is trusted", async (t) => {
   const { app, fence } = await scene(t, 'enforce', false);
   await fence.appLabel.verifyLabel(LABEL, CONTACT);
-  t.strictSame([fence.app.learned, app.connections.length], [undefined, 0]);
+  t.strictSame([Buffer.from(fence.app.learned?.label ?? []), app.connections.length], [LABEL, 0]);
+  t.equal(fence.context.snapshot().settings.keepsAppLabel, true);
+});
+
+t.test("without the keys, a peer's label is learned only if the app verifies it", async (t) => {
+  const { fence } = await scene(t, 'accept', false);
+  await fence.appLabel.tryPeerLabel(Buffer.from('of-a-neighbour'), CONTACT);
+  t.equal(fence.app.learned, undefined);
+  await fence.appLabel.tryPeerLabel(LABEL, CONTACT);
+  t.strictSame(fence.app.learned?.label, LABEL);
+
+  const old = await scene(t, 'accept', false, true);
+  await old.fence.appLabel.tryPeerLabel(LABEL, CONTACT);
+  t.equal(old.fence.app.learned, undefined, 'an app that predates labels responds to any label');
+});
+
+t.test("an app that gossips is not pinged with a peer's label", async (t) => {
+  const { app, fence } = await scene(t, 'accept', false);
+  fence.appLabel.noteFrame(appFrame({ atMs: fence.context.now(), label: LABEL }));
+  await fence.appLabel.tryPeerLabel(Buffer.from('of-a-neighbour'), CONTACT);
+  t.strictSame([Buffer.from(fence.app.learned?.label ?? []), app.connections.length], [LABEL, 0]);
 });
 
 t.test('inspection decrypts the answers of both sides while the label is replaced', async (t) => {

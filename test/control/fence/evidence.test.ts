@@ -318,3 +318,20 @@ t.test('a join through a balancer stands against accept a day later, until the r
   admission = admitting('10.0.0.0/16');
   t.strictSame([cutting(), ring.indirectJoins.all()], [[], []]);
 });
+
+t.test('if gossip is unreadable, the kernel fallback allows the allowed addresses that the app sends to', async (t) => {
+  const admission = createAdmission({
+    ...NO_ADMISSION_RULES,
+    cidrs: [{ address: '10.0.0.0', prefix: 24, family: 'ipv4' }],
+  });
+  const membersWith = (change: Partial<EvidenceParts>, afterMs = 1) => {
+    const { peers, evidence, at } = compose({ admission: () => admission, ...change });
+    for (const address of ['10.0.0.1', '10.9.0.1']) peers.sent(bytes(address), 7946, START_MS);
+    at(afterMs);
+    return evidence.knownAddresses().members;
+  };
+  t.strictSame(membersWith({ sealedWithoutKeys: () => true }), ['10.0.0.1']);
+  t.strictSame(membersWith({ tlsWithoutCertificates: () => true }), ['10.0.0.1']);
+  t.strictSame(membersWith({ sealedWithoutKeys: () => true }, WINDOW_MS + 1), []);
+  t.strictSame(membersWith({}), []);
+});

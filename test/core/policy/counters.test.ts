@@ -3,12 +3,12 @@ import {
   COUNTER_BYTES,
   type CounterReading,
   type Counts,
+  countTls,
   createCounters,
   createRejectedCount,
   DROP_REASONS,
   FORWARD_BUCKETS_SECONDS,
   frameCells,
-  hasOutboundTls,
   readCounters,
   readStripped,
   SEAL_OUTCOMES,
@@ -309,12 +309,12 @@ t.test('the stripped entries of several buffers are summed', async (t) => {
   t.equal(readStripped(buffers), 5);
 });
 
-t.test('only TLS that the app has dialled shows that it speaks TLS', async (t) => {
+t.test('TLS connections are counted by direction', async (t) => {
   const buffer = new SharedArrayBuffer(COUNTER_BYTES);
   const counters = createCounters(buffer);
   const after = (direction: TrafficClass['direction'], transport: TrafficClass['transport']) => {
     counters.limited({ direction, transport, kind: 'stream' }, 'none', 'peer_not_admitted');
-    return hasOutboundTls([buffer]);
+    return countTls([buffer], 'outbound');
   };
-  t.strictSame([after('inbound', 'tls'), after('outbound', 'native'), after('outbound', 'tls')], [false, false, true]);
+  t.strictSame([after('inbound', 'tls'), after('outbound', 'native'), after('outbound', 'tls')], [0, 0, 1]);
 });

@@ -158,7 +158,21 @@ t.test(
   },
 );
 
-t.test('TLS that is let through by configuration passes by identity alone', async (t) => {
+t.test("ciphertext with the app's label passes unchanged by address alone, whatever the TLS setting", async (t) => {
+  for (const stage of ['accept', 'label', 'enforce'] as const) {
+    const snapshot = createSnapshot({ ...NATIVE, stage, appLabel: Buffer.from('app') });
+    for (const direction of DIRECTIONS) {
+      t.strictSame(
+        [ADMITTED, FOREIGN, PROVEN, OUTSIDER].map((view) =>
+          said(decide({ direction, state: 'sealed' }, view, snapshot)),
+        ),
+        ['pass:keep', 'pass:keep', 'peer_not_admitted', 'peer_not_admitted'],
+      );
+    }
+  }
+});
+
+t.test('TLS that is not terminated passes by address alone', async (t) => {
   for (const stage of ['accept', 'label', 'enforce'] as const) {
     const snapshot = createSnapshot({ ...PRE_LABEL, stage, unterminatedTls: 'pass' });
     const at = (direction: 'inbound' | 'outbound', view: PeerView) =>
@@ -292,7 +306,9 @@ t.test(
       for (const { facts, view } of EVERY_FRAME.filter(({ view }) => view.newOwner)) {
         const { verdict, reason } = decide(facts, view, snapshot);
         const before = decide(facts, { ...view, newOwner: false }, snapshot);
-        if (facts.direction === 'outbound' && before.verdict === 'pass') {
+        // An app whose gossip is unreadable answers no ping of a fence, so `newOwner` says nothing about it.
+        const isReadable = facts.state !== 'opaque' && facts.state !== 'sealed';
+        if (facts.direction === 'outbound' && before.verdict === 'pass' && isReadable) {
           kept++;
           if (verdict !== 'reject' || reason !== 'peer_changed') t.fail(JSON.stringify({ facts, view, settings }));
         } else if (verdict !== before.verdict) t.fail(JSON.stringify({ facts, view, settings }));

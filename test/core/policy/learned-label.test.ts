@@ -1,6 +1,12 @@
 import t from 'tap';
 import { createSnapshot, type Direction, decide } from '../../../src/core/policy/decide.ts';
-import { appModesOf, isUnexpectedLabel, learnedAt } from '../../../src/core/policy/learned-label.ts';
+import {
+  appModesOf,
+  isUnexpectedLabel,
+  learnedAt,
+  replacesAppLabel,
+  trustedLabel,
+} from '../../../src/core/policy/learned-label.ts';
 import type { LabelMode, Stage } from '../../../src/core/policy/stage.ts';
 
 const [NONE, RING, OTHER] = [Buffer.from(''), Buffer.from('ring'), Buffer.from('other')];
@@ -52,4 +58,17 @@ t.test('another label of the app is replaced in both directions, but not at obse
     snapshotOf('label', third).table,
     'labels do not fill the memory with tables',
   );
+});
+
+t.test('a trusted label stays on the wire', async (t) => {
+  const written = {
+    label: Buffer.from('ring'),
+    labelModes: { sends: 'none', takes: 'none', wire: 'none' },
+    learnedModes: ['sends', 'takes', 'wire'],
+  } as const;
+  const label = Buffer.from('app');
+  const trusted = appModesOf(written, trustedLabel(label));
+  t.strictSame([trusted.wire, trusted.appLabel, replacesAppLabel(trusted)], ['own', label, false]);
+  t.equal(replacesAppLabel(appModesOf(written, learnedAt('accept', label, undefined))), true);
+  t.equal(appModesOf(written, trustedLabel(new Uint8Array(0))).keepsAppLabel, undefined);
 });

@@ -34,7 +34,7 @@ t.test('every malformed reason is a frame state, and is told as malformed', asyn
   for (const state of FRAME_STATES) {
     const malformed = (MALFORMED_REASONS as readonly string[]).includes(state);
     t.equal(isMalformed(state), malformed, state);
-    t.equal(labelStateOf(state), malformed ? 'malformed' : state);
+    t.equal(labelStateOf(state), malformed ? 'malformed' : state.replace('sealed', 'own'));
   }
   const shown = new Set(FRAME_STATES.map(labelStateOf));
   t.strictSame([...shown].sort(), [...LABEL_STATES].sort(), 'and every label state can be seen');

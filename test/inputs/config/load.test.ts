@@ -65,7 +65,7 @@ t.test('defaults are those of the design', async (t) => {
   matches(t, fences[0], {
     label: new TextEncoder().encode('blue'),
     labelModes: { sends: 'none', takes: 'none', wire: 'none' },
-    unterminatedTls: 'reject',
+    unterminatedTls: 'pass',
     shield: true,
     streams: { transport: 'auto', rejectStreams: 'explain' },
     memory: { peers: 10_000, windowMs: 600_000, foreignMs: 10_000 },

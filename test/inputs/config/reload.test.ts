@@ -33,7 +33,7 @@ t.test('what may change, and what only a restart can, by name', async (t) => {
     [{ stage: 'auto' }, {}, []],
     [{ wire: 'none', app: { ...app, sends: 'none', takes: 'any' } }, {}, []],
     [{ admit: { cidrs: ['10.0.0.0/8'], dns: ['a.b'], names: ['x-*'], grace: '5s' } }, {}, []],
-    [{ shield: false, quarantine: true, tls: { unterminated: 'pass' } }, {}, []],
+    [{ shield: false, quarantine: true, tls: { unterminated: 'reject' } }, {}, []],
     [{}, { log: { level: 'debug' } }, []],
     [{}, { log: { format: 'text' } }, ['log.format']],
     [{}, { stateFile: '/x' }, ['stateFile']],

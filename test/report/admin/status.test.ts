@@ -177,12 +177,12 @@ t.test("a fence that cannot follow a change of its app's label says why", async 
     /because (.*?)\. At accept or higher/.exec(fixedLabelNote(fenceWith(...args)).join())?.[1];
   t.equal(why({}), undefined);
   t.equal(why({ wire: 'none' }), undefined);
-  t.equal(why({}, true), 'gossip is encrypted and the fence has no keys (encryption.keyFiles)');
+  t.equal(why({}, true), undefined, 'without keys, the fence trusts the label that the app sends');
   t.equal(why({ app: { sends: 'none' } }), 'app.sends is set explicitly');
   t.equal(why({ app: { takes: 'none' } }), 'app.takes is set explicitly');
   t.equal(why({ limits: { inspectBytesPerSecond: 0 } }), 'inspection is off');
   const listen = { transparent: undefined, listen: '127.0.0.1:7946', app: { address: '127.0.0.1:7947' } };
   t.equal(why(listen), "it does not see the app's outbound connections");
-  const [note = ''] = fixedLabelNote(fenceWith({}, true));
-  t.ok((await statusOf(processOf(fenceWith({}, true)))).fences[0]?.notes.includes(note));
+  const [note = ''] = fixedLabelNote(fenceWith(listen));
+  t.ok((await statusOf(processOf(fenceWith(listen)))).fences[0]?.notes.includes(note));
 });

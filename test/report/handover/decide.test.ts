@@ -66,7 +66,7 @@ t.test('no setting is offered that an app does not have', async (t) => {
 t.test('no change is offered unless its prerequisites hold', async (t) => {
   const cases: readonly [LabelHandover, RegExp][] = [
     [decide([UNLABELLED, { ...member('b', ''), stage: 'label' }]), /^Advance the ring to enforce/],
-    [decide([{ ...UNLABELLED, whyUndetectable: 'of this' }]), /label of a cannot be detected, because of this/],
+    [decide([{ ...UNLABELLED, whyUndetectable: 'of this' }]), /label of a cannot be checked, because of this/],
     [decide([UNLABELLED], { unreported: ['b'] }), /^No report for b\./],
     [decide([UNLABELLED], { verdict: 'merged' }), /not known to be healthy/],
     [decide([{ ...UNLABELLED, isIdle: true }]), /^No member gossips/],
@@ -103,7 +103,7 @@ t.test('the fences are removable only if nothing needs them', async (t) => {
     [decide([DONE, { ...other, unstoppedPeers: undefined }]), /fences of b are still checking/],
     [decide([DONE, { ...other, unstoppedPeers: ['10.0.0.9'] }]), /accept the same label: 10\.0\.0\.9\./],
     [decide([DONE, { ...other, appLabel: undefined }]), /No gossip has shown the label of b/],
-    [decide([DONE, { ...other, whyUndetectable: 'of this' }]), /label of b cannot be detected/],
+    [decide([DONE, { ...other, whyUndetectable: 'of this' }]), /label of b cannot be checked/],
     [decide([DONE], { unreported: ['b'] }), /^No report for b\./],
     [decide([DONE], { othersWith: () => ['loki.logs'] }), /same label: loki\.logs\./],
     [decide([DONE], { verdict: 'no_merge_seen' }), /not known to be healthy/],

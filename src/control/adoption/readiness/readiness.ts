@@ -8,6 +8,7 @@ import { appLabelMismatch } from '../../../core/gossip/app-label.ts';
 import { oversizeStateText } from '../../../core/gossip/app-state-size.ts';
 import { endpointKey } from '../../../core/gossip/gossip.ts';
 import { isAliveOrSuspect } from '../../../core/gossip/members.ts';
+import { replacesAppLabel } from '../../../core/policy/learned-label.ts';
 import {
   type LabelModes,
   needsTranslation,
@@ -416,12 +417,12 @@ function missingTable(situation: Situation): Objection {
  * local fence would then send unlabelled frames, which an unknown member might not accept.
  */
 function stepDownRingObjections(to: Stage, situation: Situation): Objection[] {
-  if (to === 'observe' && situation.labelModes.appLabel !== undefined) {
+  if (to === 'observe' && replacesAppLabel(situation.labelModes)) {
     const text =
       "the app's cluster label differs from the ring's, and a fence at observe does not rewrite labels: lower all fences at once with --fleet --force";
     return [{ ...missingEvidence('app_label', text), cuts: true }];
   }
-  const cutsNobody = to === 'label' || situation.labelModes.wire === 'own';
+  const cutsNobody = to === 'label' || situation.labelModes.wire === 'own' || situation.tlsWithoutCertificates?.();
   return cutsNobody ? [] : memberTableObjections(situation);
 }
 

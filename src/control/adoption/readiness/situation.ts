@@ -60,8 +60,8 @@ export interface Situation {
   /** Whether the fence has keys, but none of them decrypts the gossip. */
   readonly hasWrongKeys?: boolean | undefined;
   /**
-   * Whether the app dials with TLS and the fence has no certificates. It is a function because it has to read all
-   * counters.
+   * Whether the app has used TLS since the last member table, and the fence has no certificates. It is a function
+   * because it has to read all counters.
    */
   readonly tlsWithoutCertificates?: (() => boolean) | undefined;
   /** Whether the fence gets the members' addresses from DNS, from a list of pods, or from both. The default is DNS. */
@@ -107,11 +107,16 @@ export function hasOtherLabel({ appLabel }: Pick<Situation, 'appLabel'>): boolea
 }
 
 /**
- * Whether the fence knows the app's current members: it has seen a full member table within memory.window, and the app
- * does not gossip with a foreign label.
+ * Whether the fence knows the app's current members: it has seen a full member table within memory.window, and can
+ * still read the app's gossip.
  */
 export function knowsMembers(situation: Situation): boolean {
-  return isWithinWindow(situation.tableMs, situation) && !hasOtherLabel(situation);
+  return isWithinWindow(situation.tableMs, situation) && !hasOtherLabel(situation) && !lacksSecrets(situation);
+}
+
+/** Whether the app encrypts its gossip, and the fence has been given no keys or certificates for it. */
+export function lacksSecrets({ sealedWithoutKeys, tlsWithoutCertificates }: Situation): boolean {
+  return sealedWithoutKeys || tlsWithoutCertificates?.() === true;
 }
 
 /**

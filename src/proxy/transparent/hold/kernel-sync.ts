@@ -7,6 +7,7 @@
  *
  * The fence does a small step of this work each time it tells the kernel that it is still running (lease.ts).
  */
+import { replacesAppLabel } from '../../../core/policy/learned-label.ts';
 import { wireLabelMode } from '../../../core/policy/stage.ts';
 import type { FenceRules, HoldSettings } from '../../contract.ts';
 import type { HoldChannel } from './channel.ts';
@@ -115,9 +116,9 @@ function factsOf(
   settings: HoldSettings,
   wasAdvanced: boolean,
 ): readonly (readonly [Fact, boolean])[] {
-  const { stage, sends, takes, wire, appLabel, takesAny, isLabelShared } = policy;
+  const { stage, sends, takes, wire, takesAny, isLabelShared } = policy;
   const { whenDown, dscpMarks, opensAtObserve } = settings;
-  const translates = stage !== 'observe' && (wireLabelMode(stage, wire) !== sends || appLabel !== undefined);
+  const translates = stage !== 'observe' && (wireLabelMode(stage, wire) !== sends || replacesAppLabel(policy));
   // `canPass` says whether the kernel may forward gossip while the fence is down. If the fence adds or strips the
   // cluster label (`translates`), the kernel cannot do that in its place. Frames would then arrive with a missing or
   // unexpected label, and be lost. The exception is an app that sends no label. In that case, the kernel can set a DSCP

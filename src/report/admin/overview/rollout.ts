@@ -49,9 +49,9 @@ export function rolloutOf(ring: RingReading, step: StepOverCluster | undefined, 
   return {
     stage: ring.lowest.stage,
     since: time(ring.clock, ring.lowest.stageSinceMs),
-    advice: step === undefined ? topAdvice(ring) : stepAdvice(ring.lowest.stage, step),
+    advice: unreadAdvice(ring) ?? (step === undefined ? topAdvice(ring) : stepAdvice(ring.lowest.stage, step)),
     rungs: stagesOf(ring),
-    next: step === undefined ? null : nextOf(ring, step, target),
+    next: step === undefined || unreadAdvice(ring) !== undefined ? null : nextOf(ring, step, target),
   };
 }
 
@@ -63,6 +63,17 @@ function stagesOf({ fences, members, lowest }: RingReading): Rung[] {
   const all = [...fences.map(({ stage }) => stage), ...others];
   const does = lowest.admission.hasRules ? DOES : { ...DOES, accept: ACCEPT_WITHOUT_ALLOWLIST };
   return STAGES.map((stage) => ({ stage, does: does[stage], fences: all.filter((one) => one === stage).length }));
+}
+
+function unreadAdvice({ lowest: { stage, unreadProtection } }: RingReading): Advice | undefined {
+  if (unreadProtection === undefined) return undefined;
+  const text = 'The safety checks for a higher stage need the keys or certificates.';
+  return {
+    kind: 'top',
+    head: `The ring stays at ${stage}`,
+    text: stage === 'enforce' ? 'It is the last stage.' : text,
+    short: `${stage}, gossip is unreadable`,
+  };
 }
 
 function topAdvice({ lowest: { stage, config, isIdle } }: RingReading): Advice {

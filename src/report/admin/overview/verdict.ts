@@ -44,7 +44,7 @@ export function ringVerdict(findings: readonly Finding[], ring: RingReading, kno
     verdict.text,
     ring.alarms.length > 0 && `${alarms}, but no known foreign member is alive in the ring now. ${ALARMS_EXPIRE}`,
     (knocks.kind !== 'none' || kind === 'own') && knocks.text,
-    kind === 'no_merge_seen' && knocks.kind !== 'let_in' && OPEN[ring.lowest.stage],
+    kind === 'no_merge_seen' && verdict.code !== 'address_only' && knocks.kind !== 'let_in' && OPEN[ring.lowest.stage],
   );
   return { ...verdict, text };
 }
@@ -90,12 +90,7 @@ function severalRings(rings: readonly JudgedRing[]): Verdict {
       head: `${part} ${isOne ? 'needs' : 'need'} attention`,
       text: `Check ${names} first.`,
     },
-    no_merge_seen: worst.every(({ verdict }) => verdict.code === 'still_looking')
-      ? { head: `Discovering the members of ${part}`, text: `The fences of ${names} have just started.` }
-      : {
-          head: `No merge seen in ${rings.length} rings`,
-          text: `Some members of ${names} are missing, or are not confirmed as yours.`,
-        },
+    no_merge_seen: noMergeSeenIn(worst, rings.length),
     own: { head: allHealthy(rings), text: '' },
   }[kind];
   return {
@@ -103,6 +98,22 @@ function severalRings(rings: readonly JudgedRing[]): Verdict {
     head,
     text: sentences(text, !isBroken(kind) && knocksAt(rings)) || 'No unexpected senders.',
     short: head,
+  };
+}
+
+function noMergeSeenIn(rings: readonly JudgedRing[], total: number): Pick<Verdict, 'head' | 'text'> {
+  const names = nameList(rings.map(({ cluster }) => cluster));
+  const part = `${rings.length} of ${total} rings`;
+  if (rings.every(({ verdict }) => verdict.code === 'still_looking'))
+    return { head: `Discovering the members of ${part}`, text: `The fences of ${names} have just started.` };
+  if (rings.every(({ verdict }) => verdict.code === 'address_only'))
+    return {
+      head: `${part} ${rings.length === 1 ? 'is' : 'are'} protected by address only`,
+      text: `The fences cannot read the gossip of ${names}.`,
+    };
+  return {
+    head: `No merge seen in ${total} rings`,
+    text: `Some members of ${names} are missing, or are not confirmed as yours.`,
   };
 }
 

@@ -1,0 +1,19 @@
+/** How well a fence protects an app whose gossip it passes without reading it. */
+
+import { lacksSecrets } from '../adoption/readiness/situation.ts';
+import type { FenceState } from './state.ts';
+
+/** `address`: only the allowlist keeps other rings out. `none`: every address is allowed. */
+export type UnreadProtection = 'address' | 'none';
+
+/** Returns undefined at `observe`, if the fence has the keys or certificates, or if it rejects the app's TLS. */
+export function unreadProtectionOf({ config, adoption }: FenceState): UnreadProtection | undefined {
+  const situation = adoption.evidence.situation();
+  const { stage, labelModes, sealedWithoutKeys } = situation;
+  if (stage === 'observe' || !lacksSecrets(situation)) return undefined;
+  if (!sealedWithoutKeys && config.unterminatedTls === 'reject') return undefined;
+  // Name patterns cannot match members whose names are unreadable.
+  if (config.cidrs.length > 0 || config.sources.length > 0) return 'address';
+  const requiresRingLabel = sealedWithoutKeys && stage === 'enforce' && labelModes.appLabel === undefined;
+  return requiresRingLabel ? undefined : 'none';
+}
