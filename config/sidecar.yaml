@@ -5,8 +5,8 @@
 fences:
   - name: gossip
     cluster: "${RELEASE}.${NAMESPACE}"
-    # Leave the variable unset and advance with `ringfence stage`, or set it to auto. Any other value is reapplied at every restart.
-    stage: "${RINGFENCE_STAGE:-}"
+    # auto advances whenever the next stage is safe. Any other stage is reapplied at every restart, without safety checks.
+    stage: "${RINGFENCE_STAGE:-auto}"
     transparent:
       port: 7946
       proxyPort: 17946

@@ -154,10 +154,10 @@ t.test('docs/install/hosts.md under systemd', { skip }, async (t) => {
     const fences = metrics.match(new RegExp(`^ringfence_stage{.*"${stage}".* 1$`, 'gm'));
     t.equal(fences?.length, 2, `both fences of ${machine.host.name} are at ${stage}`);
   };
-  /** Runs the page's commands with `stage` as their target, and checks that every fence has reached it. */
+  /** Moves both rings to `stage`, and checks that every fence has reached it. */
   const moveTo = async (stage: string) => {
-    const [exported, ...steps] = blockAfter('4. Advance').replaceAll('enforce', stage).trim().split('\n');
-    for (const step of steps) await first.sh(`TOKEN=${TOKEN}; ${exported}; ${step}`);
+    for (const ring of ['consul.prod.dc1', 'consul.prod.wan'])
+      await first.sh(`RINGFENCE_TOKEN=${TOKEN} ringfence stage ${stage} --fleet --wait --ring ${ring}`);
     for (const machine of machines) await isAt(stage, machine);
   };
   await moveTo('enforce');

@@ -39,6 +39,7 @@ const recordSchema = z.object({
   defaultContainer: z.boolean().optional(),
   /** The annotations that were passed on the command line (`InjectionContext.settings`). */
   settings: z.record(z.string(), z.string()).optional(),
+  defaultStage: z.literal('auto').optional(),
 });
 type InjectionRecord = z.output<typeof recordSchema>;
 
@@ -97,7 +98,7 @@ export function withSidecar(
 }
 
 function annotationsWith(
-  { object, context: { settings = {} } }: InjectionTarget,
+  { object, context: { settings = {}, defaultStage } }: InjectionTarget,
   config: string | undefined,
   isNative: boolean,
 ): ManifestFields {
@@ -109,6 +110,7 @@ function annotationsWith(
     ...(empty.length > 0 && { empty: Object.fromEntries(empty) }),
     ...(defaultContainer && { defaultContainer }),
     ...(!isEmpty(settings) && { settings }),
+    ...(defaultStage && { defaultStage }),
   };
   return {
     ...fieldsOf(valueAt(object, FIELDS.annotations)),

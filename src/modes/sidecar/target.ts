@@ -53,6 +53,8 @@ export interface InjectionContext {
    * stores them in the pod for later runs of `ringfence inject`.
    */
   readonly settings?: StringMap;
+  /** The stage of a pod for which none is configured. The injector stores it in the pod too. */
+  readonly defaultStage?: 'auto' | undefined;
   /**
    * Which pods are members without an annotation:
    * - `labelled` (the default): pods with MEMBER_LABEL.
@@ -110,7 +112,9 @@ export function readTarget(object: unknown, context: InjectionContext): Injectio
   const { values, errors } =
     app === undefined || context.members === 'all' ? configured : read(Object.fromEntries(general));
   const allErrors = new Map([...errors, ...unquotedAnnotations(metadata)]);
-  const safe = app === undefined ? values : withoutFixedStage(values);
+  const hasStage = values.stage !== undefined || values['config-map'] !== undefined;
+  const staged = hasStage || context.defaultStage === undefined ? values : { ...values, stage: context.defaultStage };
+  const safe = app === undefined ? staged : withoutFixedStage(staged);
   return { object, spec: fieldsOf(spec), containers, pod, context, app, values: safe, errors: allErrors };
 }
 

@@ -18,6 +18,26 @@ import {
 
 const admitOf = (objects: Json[]) => configOf(rewrite(objects).outcomes[0]?.pod).fences[0]?.admit;
 
+t.test('a first injection uses auto, and a later one keeps what it finds', async (t) => {
+  const stageOf = ({ outcomes }: ReturnType<typeof rewrite>) => configOf(outcomes[0]?.pod).fences[0]?.stage;
+  const first = rewrite([workload()]);
+  const manual = rewrite([workload()], { settings: { stage: '' } });
+  t.strictSame([first, rewrite(first.text), manual, rewrite(manual.text)].map(stageOf), [
+    'auto',
+    'auto',
+    undefined,
+    undefined,
+  ]);
+  t.equal(stageOf(rewrite(first.text, { settings: { stage: 'observe' } })), 'observe');
+  t.equal(stageOf(rewrite([workload(member({ stage: 'observe' }))])), 'observe');
+  const [own] = rewrite([workload(member({ 'config-map': 'mine' }))]).outcomes;
+  t.strictSame(
+    own?.warnings.filter((text) => /stage/.test(text)),
+    [],
+    'a ConfigMap has its own stage',
+  );
+});
+
 t.test('a Service names the ring only if it lists every member, early, and nobody of another ring', async (t) => {
   const first = workload(member({}, {}, { ...LABELS, part: 'a' }), 'Deployment', { name: 'a', namespace: 'traces' });
   const outsider = workload(member({}, {}, { ...LABELS, 'app.kubernetes.io/instance': 'loki' }));

@@ -12,7 +12,7 @@ export function checkRoundTrip(input: string, plainContainer = false): string {
   const options = { ...OPTIONS, settings, plainContainer, all: true };
   const { text } = rewrite(input, options);
   const expected = objectsOf(input).map((object) => {
-    const result: Json = injectPod(podOf(object), options, { settings, members: 'all' });
+    const result: Json = injectPod(podOf(object), options, { settings, members: 'all', defaultStage: 'auto' });
     return KINDS.includes(object.kind) ? result.pod : podOf(object);
   });
   deepStrictEqual(objectsOf(text).map(podOf), expected);

@@ -10,7 +10,7 @@ import { readMeshSettings } from '../../../inputs/kubernetes/mesh.ts';
 import { readAnnotations } from '../../../inputs/kubernetes/pod.ts';
 import { hasMemberLabel, RELEASE_LABEL } from '../../gateway/known-apps.ts';
 import { POD_SECURITY_LABEL } from '../obstacles.ts';
-import { recordOf, withoutSidecar } from '../pod-parts.ts';
+import { isInjected, recordOf, withoutSidecar } from '../pod-parts.ts';
 import { type InjectionContext, type InjectionTarget, readTarget, type StringMap } from '../target.ts';
 import { ManifestError } from './documents.ts';
 import { type KubernetesObject, POD_PATHS } from './objects.ts';
@@ -55,6 +55,7 @@ export function findWorkloads(objects: readonly KubernetesObject[], options: Wor
       namespace: object.namespace,
       ...namespaceFacts(namespaces.get(object.namespace ?? ''), options),
       settings: Object.fromEntries(settings),
+      defaultStage: defaultStageOf(original, options),
     };
     return {
       object,
@@ -71,6 +72,12 @@ export function findWorkloads(objects: readonly KubernetesObject[], options: Wor
     const members = isChosen ? 'all' : labelled.has(releaseOf(workload)) ? 'labelled' : 'listing';
     return { ...workload, target: readTarget(target.object, { ...target.context, members }) };
   });
+}
+
+/** A first injection uses `auto`, and later ones keep what they find. `--set stage=` leaves the stage to commands. */
+function defaultStageOf(original: unknown, { settings }: WorkloadOptions): InjectionContext['defaultStage'] {
+  if (settings?.['stage'] === '') return undefined;
+  return isInjected(original) ? recordOf(original).defaultStage : 'auto';
 }
 
 function releaseOf({ target: { pod } }: Workload): string | undefined {
