@@ -99,7 +99,9 @@ function raisedStage(
   { fences, heldAt, newCommand, before }: TargetStageFacts,
   configured: TargetStage['configured'],
 ): Stage | undefined {
-  const isReconfigured = before !== undefined && before.configured?.stage !== configured?.stage;
+  // A first `gateway.stage` may be the default of a newer chart, which must not undo a user's command.
+  const isFirstDefault = before?.configured === undefined && configured?.source === 'gateway.stage';
+  const isReconfigured = before !== undefined && before.configured?.stage !== configured?.stage && !isFirstDefault;
   if (configured?.source === 'spec' || isReconfigured) return undefined;
   const configuredEnd = finalStageOf(configured?.stage ?? 'observe');
   const stages = fences.map(({ stage }) => stage);

@@ -76,3 +76,15 @@ t.test('a fence that started above its annotation takes the ring down, unless a 
     })?.stage;
   t.strictSame([goalWith(false), goalWith(true)], ['label', 'enforce']);
 });
+
+t.test("a chart's new default does not undo a command, unlike any other first stage", async (t) => {
+  const raised = {
+    fences: [{ stage: 'enforce', isRaised: true }] as const,
+    before: { stages: ['enforce' as const], raisedTo: 'enforce' as const },
+  };
+  t.equal(goal({ ...raised, podStages: [values('accept')] }), 'enforce by operator, enforce to enforce');
+  t.equal(
+    goal({ ...raised, podStages: [{ stage: 'accept', source: 'namespace annotation' }] }),
+    'accept by namespace annotation, accept to accept',
+  );
+});

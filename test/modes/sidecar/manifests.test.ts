@@ -32,7 +32,7 @@ t.test('a first injection uses auto, and a later one keeps what it finds', async
   t.equal(stageOf(rewrite([workload(member({ stage: 'observe' }))])), 'observe');
   const [own] = rewrite([workload(member({ 'config-map': 'mine' }))]).outcomes;
   t.strictSame(
-    own?.warnings.filter((text) => /stage/.test(text)),
+    own?.warnings?.filter((text) => /stage/.test(text)),
     [],
     'a ConfigMap has its own stage',
   );
