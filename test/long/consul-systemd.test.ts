@@ -47,10 +47,11 @@ function blockAfter(heading: string): string {
   return block;
 }
 
-/** The page's configuration, with the lab's network and shorter waits. */
+/** The page's configuration, as a dry run, with the lab's network and shorter waits. */
 function configuration(): string {
   const document = parseDocument(blockAfter('2. Configure'));
   for (const fence of [0, 1]) {
+    document.deleteIn(['fences', fence, 'stage']);
     document.setIn(['fences', fence, 'admit', 'cidrs'], ['10.77.0.0/24']);
     document.setIn(['fences', fence, 'memory'], { window: WINDOW });
     document.setIn(['fences', fence, 'limits', 'probeInterval'], '1s');

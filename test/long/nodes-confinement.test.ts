@@ -17,7 +17,7 @@ t.test('a confined gateway on a real node', { skip: requireNodes() }, async (t) 
   await startRings(cluster, SIZE);
   await gateways.createNamespace(cluster);
   await scene(t, cluster, { size: SIZE }, async () => {
-    await gateways.install(cluster, version, ...gateways.QUICK_CLIMB);
+    await gateways.install(cluster, version, gateways.MANUAL, ...gateways.QUICK_CLIMB);
     await gateways.reachStage(cluster, 'observe');
     for (const page of await gateways.metricsPages(cluster)) matches(t, page, /^ringfence_gateway_confined 1$/m);
     const problems = (await gateways.logLines(cluster)).filter(({ msg }) =>

@@ -19,7 +19,7 @@ t.test('the directory of network namespaces', { skip }, async (t) => {
       await waitUntil('the first pods have gone', () => cluster.onNode(node, 'rmdir', '/run/netns').then(() => []));
     }
     // A webhook pod could create the directory before the gateway starts.
-    await gateways.install(cluster, version, 'webhook.awaitGateway=false');
+    await gateways.install(cluster, version, gateways.MANUAL, 'webhook.awaitGateway=false');
     matches(t, await log(), /admin API on/);
     lacks(t, await log(), ADVICE);
   });

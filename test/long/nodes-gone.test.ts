@@ -38,7 +38,7 @@ t.test('gateways that are gone', { skip }, async (t) => {
   const version = await gateways.loadVersion(t, cluster);
   await startRings(cluster, SIZE);
   await gateways.createNamespace(cluster);
-  await gateways.install(cluster, version, ...gateways.QUICK_CLIMB);
+  await gateways.install(cluster, version, gateways.MANUAL, ...gateways.QUICK_CLIMB);
   for (const ring of FENCED) {
     await waitFor(cluster, ring, `jsonpath={.status.fenced}=${SIZE}`);
     await setSpec(cluster, ring, { stage: 'enforce' });
@@ -82,7 +82,7 @@ t.test('gateways that are gone', { skip }, async (t) => {
     await scene(t, cluster, { size: SIZE + 1 }, async () => {
       for (const ring of FENCED) await setSpec(cluster, ring, { stage: 'accept' });
       await gateways.createNamespace(cluster);
-      await gateways.install(cluster, version, ...gateways.QUICK_CLIMB);
+      await gateways.install(cluster, version, gateways.MANUAL, ...gateways.QUICK_CLIMB);
       for (const ring of FENCED) await waitFor(cluster, ring, 'jsonpath={.status.stage}=accept');
       await gateways.helm(cluster, 'uninstall');
     });

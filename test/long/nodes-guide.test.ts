@@ -8,9 +8,9 @@ import t, { type Test } from 'tap';
 import { buildImage } from '../kubernetes/rig/image.ts';
 import { type Cluster, type Pod, sleep, startCluster, waitUntil } from '../kubernetes/rig/nodes/cluster.ts';
 import { runConsoleBlocks } from '../kubernetes/rig/nodes/console-blocks.ts';
-import { BUSY_NODE, podsWithRules } from '../kubernetes/rig/nodes/gateways.ts';
+import { BUSY_NODE, imageIn, podsWithRules } from '../kubernetes/rig/nodes/gateways.ts';
 import { loadServingImage } from '../kubernetes/rig/nodes/member-images.ts';
-import { setSpec, statusOf, waitFor } from '../kubernetes/rig/nodes/ring-objects.ts';
+import { statusOf, waitFor } from '../kubernetes/rig/nodes/ring-objects.ts';
 import {
   heirOf,
   isOfRing,
@@ -51,7 +51,7 @@ t.test('Loki from start to finish', { skip: requireNodes() }, async (t) => {
   await prepareRings(cluster, []);
   await loadServingImage(cluster);
   // The nodes can pull nothing, so they get the image under the guide's name.
-  await cluster.load(buildImage(), /docker push (\S+)/.exec(GUIDE)?.[1] ?? '');
+  await cluster.load(buildImage(), imageIn(GUIDE));
   const charts = new Map<Ring, string>();
   await Promise.all(RINGS.map(async (ring) => charts.set(ring, await installServingRing(t, cluster, ring))));
   const expected = { size: ALERTMANAGER_REPLICAS, rings: RINGS, isQuiet: true };
@@ -88,9 +88,8 @@ t.test('Loki from start to finish', { skip: requireNodes() }, async (t) => {
       await run('--dry-run');
     },
     async enforce() {
-      await setSpec(cluster, ALERTS, { stage: 'enforce' });
-      await run('"enforce"');
-      await waitFor(cluster, ALERTS, 'jsonpath={.status.stage}=enforce');
+      await run('condition=Ready');
+      for (const ring of FENCED) await waitFor(cluster, ring, 'jsonpath={.status.stage}=enforce');
     },
     async 'keep the fences'() {
       await run('rollout restart');

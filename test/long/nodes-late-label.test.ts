@@ -19,7 +19,7 @@ t.test('the ring becomes whole', { skip }, async (t) => {
   const version = await gateways.loadVersion(t, cluster, process.env['COMMIT']);
   await startRings(cluster, SIZE);
   await gateways.createNamespace(cluster);
-  await gateways.install(cluster, version, gateways.WITHOUT_WAIT, ...gateways.QUICK_CLIMB);
+  await gateways.install(cluster, version, gateways.MANUAL, gateways.WITHOUT_WAIT, ...gateways.QUICK_CLIMB);
   const { node } = (await rings.memberPods(cluster)).find(({ name }) => name === POD) as Pod;
   /** Resolves with a function that resumes the gateway. */
   const freezeGateway = async () => {

@@ -132,7 +132,7 @@ async function uninstallAndReinstall(t: Test, { cluster, version }: Setup): Prom
   matches(t, output, /WARNING: serf\.rings: .* Without fences, it can merge/);
   await sleep(WATCH_MS);
   t.equal(await gateways.podsWithRules(cluster), 0, 'no pod has nftables rules');
-  await gateways.install(cluster, version, DEFAULT_DENY, ...gateways.QUICK_CLIMB);
+  await gateways.install(cluster, version, gateways.MANUAL, DEFAULT_DENY, ...gateways.QUICK_CLIMB);
   await gateways.reachStage(cluster, 'observe');
   await forceEnforce(cluster);
 }

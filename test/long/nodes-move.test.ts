@@ -22,7 +22,7 @@ t.test('a ring moves to another chart', { skip }, async (t) => {
   const version = await gateways.loadVersion(t, cluster);
   await startRings(cluster, SIZE, { saysGoodbye: true }, rings);
   await gateways.createNamespace(cluster);
-  await gateways.install(cluster, version);
+  await gateways.install(cluster, version, gateways.MANUAL);
   await waitFor(cluster, LOKI, `jsonpath={.status.fenced}=${SIZE}`);
   await setSpec(cluster, LOKI, { stage: 'enforce' });
   await waitFor(cluster, LOKI, 'jsonpath={.status.stage}=enforce');

@@ -33,7 +33,7 @@ t.test('kubectl ringfence', { skip }, async (t) => {
   const scenes: Record<string, (t: Test) => Promise<void>> = {
     async 'finds the installation, and explains bad input'(t) {
       matches(t, await user.run('status', '--context=kc'), failure(/has no Ringfence gateways/));
-      await gateways.install(cluster, version, ...gateways.QUICK_CLIMB);
+      await gateways.install(cluster, version, gateways.MANUAL, ...gateways.QUICK_CLIMB);
       await gateways.reachStage(cluster, 'observe');
       await expectReports(t, user);
       await expectErrors(t, user);

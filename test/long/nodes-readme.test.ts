@@ -6,7 +6,7 @@ import { buildImage } from '../kubernetes/rig/image.ts';
 import { CHART_RINGS, startChartRing } from '../kubernetes/rig/nodes/chart-rings.ts';
 import { type Cluster, sleep, startCluster } from '../kubernetes/rig/nodes/cluster.ts';
 import { fillNodes, podsOf, runOf } from '../kubernetes/rig/nodes/full-nodes.ts';
-import { metricsPages, reachStage } from '../kubernetes/rig/nodes/gateways.ts';
+import { imageIn, metricsPages, reachStage } from '../kubernetes/rig/nodes/gateways.ts';
 import { ringName, waitFor } from '../kubernetes/rig/nodes/ring-objects.ts';
 import { FENCED, prepareRings, RINGS, type Ring } from '../kubernetes/rig/nodes/rings.ts';
 import { scene, startRings } from '../kubernetes/rig/nodes/scene.ts';
@@ -26,14 +26,13 @@ t.test('the README on full nodes', { skip }, async (t) => {
   const cluster = await startCluster(t);
   await prepareRings(cluster);
   // No Docker engine runs here and the nodes can pull nothing, so they get the image under the README's name.
-  await cluster.load(buildImage(), /docker push (\S+)/.exec(INSTALL)?.[1] ?? '');
+  await cluster.load(buildImage(), imageIn(INSTALL));
   await startRings(cluster, SIZE);
   await Promise.all(CHART_RINGS.map((ring) => startChartRing(cluster, ring)));
   await fillNodes(cluster, GATEWAY_MILLICORES);
 
   const effects = new Map<string, (t: Test) => Promise<void>>([
-    ['helm install', () => reachStage(cluster, 'observe', ALL_FENCED)],
-    ['stage=auto', (t) => expectEnforce(t, cluster)],
+    ['helm install', (t) => expectEnforce(t, cluster)],
     ['--fleet --force', () => waitFor(cluster, DSKIT, 'jsonpath={.status.heldAt}=observe')],
     ['helm uninstall', async () => {}],
   ]);

@@ -21,7 +21,7 @@ t.test('pods that start before their fence', { skip }, async (t) => {
   const version = await gateways.loadVersion(t, cluster, process.env['COMMIT']);
   await startRings(cluster, SIZE);
   await gateways.createNamespace(cluster);
-  await gateways.install(cluster, version, gateways.WITHOUT_WAIT, ...gateways.QUICK_CLIMB);
+  await gateways.install(cluster, version, gateways.MANUAL, gateways.WITHOUT_WAIT, ...gateways.QUICK_CLIMB);
   for (const stage of ['accept', 'enforce'] as const) {
     await t.test(`at ${stage}`, async (t) => {
       await gateways.upgrade(cluster, version, `gateway.stage=${stage === 'enforce' ? 'auto' : stage}`);

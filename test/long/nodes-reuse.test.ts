@@ -14,7 +14,7 @@ import {
   startCluster,
   waitUntil,
 } from '../kubernetes/rig/nodes/cluster.ts';
-import { createNamespace, install, loadVersion, QUICK_CLIMB } from '../kubernetes/rig/nodes/gateways.ts';
+import { createNamespace, install, loadVersion, MANUAL, QUICK_CLIMB } from '../kubernetes/rig/nodes/gateways.ts';
 import { ringName, setSpec, waitFor } from '../kubernetes/rig/nodes/ring-objects.ts';
 import {
   FENCED,
@@ -58,7 +58,7 @@ t.test('reused addresses', { skip: requireNodes() }, async (t) => {
   const version = await loadVersion(t, cluster, process.env['COMMIT']);
   await startRings(cluster, SIZE);
   await createNamespace(cluster);
-  await install(cluster, version, ...QUICK_CLIMB);
+  await install(cluster, version, MANUAL, ...QUICK_CLIMB);
   for (const ring of FENCED) {
     await waitFor(cluster, ring, 'jsonpath={.status.stage}');
     await setSpec(cluster, ring, { stage: ring.app === 'serf' ? 'accept' : 'enforce' });

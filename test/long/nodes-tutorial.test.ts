@@ -4,6 +4,7 @@ import t from 'tap';
 import { buildImage } from '../kubernetes/rig/image.ts';
 import { startCluster } from '../kubernetes/rig/nodes/cluster.ts';
 import { runConsoleBlocks } from '../kubernetes/rig/nodes/console-blocks.ts';
+import { imageIn } from '../kubernetes/rig/nodes/gateways.ts';
 import { loadAlertmanagerImage } from '../kubernetes/rig/nodes/member-images.ts';
 import { requireNodes } from '../lab/tools.ts';
 
@@ -14,7 +15,7 @@ t.test('the tutorial on real nodes', { skip }, async (t) => {
   const cluster = await startCluster(t);
   // The nodes can pull nothing, so they get both images under the names that the page and its manifest use.
   await loadAlertmanagerImage(cluster);
-  await cluster.load(buildImage(), /docker push (\S+)/.exec(PAGE)?.[1] ?? '');
+  await cluster.load(buildImage(), imageIn(PAGE));
 
   await runConsoleBlocks(t, cluster, PAGE);
 });

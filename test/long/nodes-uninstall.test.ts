@@ -17,7 +17,7 @@ const SIZE = 4;
 const WATCH_MS = 30_000;
 
 async function installAtEnforce(cluster: Cluster, version: gateways.Version): Promise<void> {
-  await gateways.install(cluster, version, gateways.WITHOUT_WAIT, ...gateways.QUICK_CLIMB);
+  await gateways.install(cluster, version, gateways.MANUAL, gateways.WITHOUT_WAIT, ...gateways.QUICK_CLIMB);
   for (const ring of FENCED) {
     await waitFor(cluster, ring, `jsonpath={.status.fenced}=${SIZE}`);
     for (const stage of ['accept', 'label', 'enforce'])

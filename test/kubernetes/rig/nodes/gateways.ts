@@ -17,6 +17,9 @@ export const GATEWAY_PODS = ['-n', 'ringfence', '-l', 'app.kubernetes.io/name=ri
 /** For tests of apps that start before their fences. */
 export const WITHOUT_WAIT = 'webhook.awaitGateway=false';
 
+/** For tests that choose each ring's stage themselves. */
+export const MANUAL = 'gateway.stage=manual';
+
 /** Lets a ring climb in a minute. */
 export const QUICK_CLIMB = [
   'gateway.limits.probeInterval=1s',
@@ -48,6 +51,9 @@ function checkOut(t: Test, commit: string): string {
   execFileSync('bash', ['-o', 'pipefail', '-c', 'git archive "$0" | tar -x -C "$1"', commit, folder], { cwd: ROOT });
   return folder;
 }
+
+/** The image that a page of the manual builds. The nodes can pull nothing, so a test loads it under that name. */
+export const imageIn = (page: string): string => /^docker buildx build .* -t (\S+)/m.exec(page)?.[1] ?? '';
 
 export async function createNamespace(cluster: Cluster): Promise<void> {
   await cluster.run('kubectl', 'create', 'namespace', 'ringfence');

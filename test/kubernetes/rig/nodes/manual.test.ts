@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { RELEASED } from '../../../lab/dist.ts';
 import { requireNodes } from '../../../lab/tools.ts';
-import { matches } from '../../../matches.ts';
+import { containing, lacks, matches } from '../../../matches.ts';
 import type { KubernetesObject } from '../tools.ts';
 import { type Cluster, NODES, type Pod, sleep, startCluster, waitUntil } from './cluster.ts';
 import * as gateways from './gateways.ts';
@@ -18,6 +18,7 @@ const SIZE = 4;
 const SMALLER = SIZE - 1;
 /** Longer than serf needs to give up a silent member, and than dskit needs to suspect one. */
 const WATCH_MS = 10_000;
+const OLD_POD = 'serf-0';
 const EVENT_PAUSE_MS = 1_000;
 /** The last byte of an address that no pod has had by the end of the recycled addresses. */
 const FIRST_UNUSED_HOST = 100;
@@ -30,13 +31,13 @@ t.test('two fenced rings and two control rings on real nodes', { skip }, async (
   await gateways.createNamespace(cluster);
   await t.test('the manual', (t) =>
     inTurn(t, {
-      install: (t) => install(t, cluster, today),
+      'a dry run': (t) => install(t, cluster, today),
       'climb to enforce': (t) => climb(t, cluster),
       'pods that never gossip': (t) => startWithoutGossip(t, cluster),
       'recycled addresses': (t) => recycleAddresses(t, cluster),
       'joins through a ClusterIP': (t) => joinThroughClusterIps(t, cluster),
       uninstall: (t) => uninstall(t, cluster),
-      'a new installation starts at observe': (t) => installAgain(t, cluster, today),
+      'with default values, a new installation starts at observe and advances': (t) => installAgain(t, cluster, today),
     }),
   );
   if (!t.passing()) return;
@@ -44,8 +45,10 @@ t.test('two fenced rings and two control rings on real nodes', { skip }, async (
     const released = await gateways.loadVersion(t, cluster, RELEASED);
     await inTurn(t, {
       'the last release climbs to enforce': (t) => installReleased(t, cluster, released),
-      'upgrade from the last release': (t) => changeVersion(t, cluster, today),
-      'back to the last release': (t) => changeVersion(t, cluster, released),
+      "the changelog's upgrade keeps every ring where it is": (t) =>
+        changeVersion(t, cluster, today, () => upgradeAsInChangelog(cluster, today)),
+      "a pod with the last release's init container starts": (t) => startCopy(t, cluster),
+      'back to the last release': (t) => changeVersion(t, cluster, released, () => rollBack(cluster)),
     });
   });
 });
@@ -60,7 +63,7 @@ async function install(t: Test, cluster: Cluster, version: gateways.Version): Pr
   const running = () => cluster.run('kubectl', 'get', 'pods', '-n', rings.NAMESPACE, '-o', containers);
   const before = await running();
   await scene(t, cluster, { size: SIZE }, async () => {
-    await gateways.install(cluster, version, ...gateways.QUICK_CLIMB);
+    await gateways.install(cluster, version, 'gateway.stage=observe', ...gateways.QUICK_CLIMB);
     const plan = await gateways.ringfence(cluster, 'gateway', '--dry-run', '-c', '/etc/ringfence/ringfence.yaml');
     const status = await gateways.ringfence(cluster, 'status');
     for (const { name } of rings.FENCED) {
@@ -185,8 +188,10 @@ function installAgain(t: Test, cluster: Cluster, version: gateways.Version): Pro
     const specs = await cluster.run('kubectl', 'get', 'gossiprings', '-A', '-o=jsonpath={.items[*].spec.stage}');
     t.equal(specs, 'enforce enforce', 'the specs have outlived the uninstall');
     await cluster.run('kubectl', 'delete', 'gossiprings', '-A', '--all');
-    await gateways.install(cluster, version);
-    await gateways.reachStage(cluster, 'observe');
+    await gateways.install(cluster, version, ...gateways.QUICK_CLIMB);
+    await gateways.reachStage(cluster, 'enforce');
+    const steps = (await gateways.logLines(cluster)).filter(({ to }) => to === 'accept').map(({ fence }) => fence);
+    t.equal(new Set(steps).size, SIZE * rings.FENCED.length, 'every fence has advanced from observe');
     await gateways.helm(cluster, 'uninstall');
     // The last release must install its own CRD.
     await cluster.run('kubectl', 'delete', 'crd', 'gossiprings.ringfence.dev');
@@ -223,14 +228,56 @@ function installReleased(t: Test, cluster: Cluster, released: gateways.Version):
     );
     // The release must write the stored state itself, as on a cluster that never had a newer one.
     for (const node of NODES) await cluster.onNode(node, 'rm', '-rf', '/var/lib/ringfence');
-    await gateways.install(cluster, released, 'gateway.stage=auto', ...gateways.QUICK_CLIMB);
+    await gateways.install(cluster, released, ...gateways.QUICK_CLIMB);
+    await gateways.reachStage(cluster, 'observe');
+    const [bySpec, byCommand] = rings.FENCED as [rings.Ring, rings.Ring];
+    await objects.setSpec(cluster, bySpec, { stage: 'enforce', quarantine: true });
+    await gateways.ringfence(cluster, 'stage', 'enforce', '--fleet', '--wait', '--ring', objects.ringName(byCommand));
     await gateways.reachStage(cluster, 'enforce');
-    await objects.setSpec(cluster, rings.FENCED[0] as rings.Ring, { stage: 'enforce', quarantine: true });
+    await objects.waitFor(cluster, byCommand, 'jsonpath={.status.raisedTo}=enforce');
+    // This pod gets the init container of the last release.
+    await rings.deletePods(cluster, [OLD_POD]);
+    await rings.untilPods(cluster, SMALLER * rings.RINGS.length);
+    await refuseAtFormerAddresses(cluster, before);
   });
 }
 
+function upgradeAsInChangelog(cluster: Cluster, { image }: gateways.Version): Promise<string> {
+  const command = /^helm upgrade .*/m.exec(readFileSync('CHANGELOG.md', 'utf8'))?.[0];
+  return cluster.run('bash', '-c', `${command} ${gateways.set(gateways.imageValues(image)).join(' ')}`);
+}
+
+const rollBack = (cluster: Cluster): Promise<string> => gateways.helm(cluster, 'rollback', '--wait');
+
+/** A pod keeps its init container, and runs it again after a reboot. A copy of the pod that does not gossip shows the same. */
+async function startCopy(t: Test, cluster: Cluster): Promise<void> {
+  const kubectl = (...args: readonly string[]) => cluster.run('kubectl', '-n', rings.NAMESPACE, ...args);
+  const { metadata, spec } = JSON.parse(await kubectl('get', `pod/${OLD_POD}`, '-o=json'));
+  const { initContainers, volumes } = spec;
+  matches(t, initContainers, [{ name: 'ringfence-await', image: containing(RELEASED) }]);
+  const containers = [{ name: 'idle', image: 'localhost/pause:1', ports: [{ containerPort: 7946 }] }];
+  const labels = { ...metadata.labels, 'app.kubernetes.io/instance': 'copy' };
+  await cluster.apply([
+    {
+      apiVersion: 'v1',
+      kind: 'Pod',
+      metadata: { name: 'copy', namespace: rings.NAMESPACE, labels },
+      spec: { initContainers, volumes, containers, terminationGracePeriodSeconds: 0 },
+    },
+  ]);
+  await kubectl('wait', '--for=condition=Ready', 'pod/copy', '--timeout=120s');
+  lacks(t, await kubectl('logs', 'copy', '-c', 'ringfence-await'), /without a fence/);
+  await kubectl('delete', 'pod/copy');
+  await kubectl('delete', 'gossipring', `copy.${rings.NAMESPACE}`, '--ignore-not-found');
+}
+
 /** Meanwhile dskit's members write heartbeats, and serf's members send events. */
-async function changeVersion(t: Test, cluster: Cluster, version: gateways.Version): Promise<void> {
+async function changeVersion(
+  t: Test,
+  cluster: Cluster,
+  version: gateways.Version,
+  act: () => Promise<unknown>,
+): Promise<void> {
   const [stored, objectsBefore] = [storedState(cluster), await storedObjects(cluster)];
   t.equal(stored.length, SMALLER * rings.FENCED.length, 'the state of every fence is stored');
   const senders = (await rings.memberPods(cluster)).filter(({ name }) => name.startsWith('serf-'));
@@ -245,7 +292,9 @@ async function changeVersion(t: Test, cluster: Cluster, version: gateways.Versio
     }
   };
   const change = async () => {
-    await gateways.upgrade(cluster, version);
+    await act();
+    await gateways.untilReplaced(cluster);
+    await gateways.hurryValues(cluster);
     await sleep(WATCH_MS);
   };
   await scene(t, cluster, { size: SMALLER }, async () => {

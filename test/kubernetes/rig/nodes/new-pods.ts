@@ -7,7 +7,7 @@ import type { Test } from 'tap';
 import type { Component } from '../../../lab/chart-shapes.ts';
 import { buildImage } from '../image.ts';
 import { type Cluster, PATIENCE_MS, sleep, startCluster, waitUntil } from './cluster.ts';
-import { BUSY_NODE, hurryValues, set } from './gateways.ts';
+import { BUSY_NODE, imageIn, set } from './gateways.ts';
 import { makeGatewaysBlockable } from './late-gateways.ts';
 import { loadServingImage } from './member-images.ts';
 import { waitFor } from './ring-objects.ts';
@@ -32,7 +32,7 @@ export const QUERIER: Component = { name: 'querier', role: 'client', replicas: 1
 export const INGESTER: Component = { name: 'ingester', role: 'ingester', replicas: 1 };
 
 const INSTALL = /^## Install\n([\s\S]*?)^## /m.exec(readFileSync('README.md', 'utf8'))?.[1] ?? '';
-export const README_IMAGE = /docker push (\S+)/.exec(INSTALL)?.[1] ?? '';
+export const README_IMAGE = imageIn(INSTALL);
 /** How long the clients keep running after a scene has settled. */
 const WATCH_MS = 10_000;
 /** A request of the control that failed this close in time excuses a failed request. */
@@ -54,17 +54,18 @@ export async function startServingRings(t: Test, extra: readonly Component[] = [
   return cluster;
 }
 
-/** Runs the README's commands up to `gateway.stage=auto`, and waits for `enforce`. VALUES adds values to the install. */
-export async function installAsInReadme(cluster: Cluster): Promise<void> {
-  const values = set([BUSY_NODE, ...(process.env['VALUES']?.split(' ') ?? [])]).join(' ');
+/** Runs the README's commands up to `helm install`, and waits for `enforce`. VALUES adds values to the install. */
+export async function installAsInReadme(cluster: Cluster, values: readonly string[] = [BUSY_NODE]): Promise<void> {
+  const flags = set([...values, ...(process.env['VALUES']?.split(' ') ?? [])]).join(' ');
   const commands = INSTALL.match(/^(?:kubectl|helm) .*/gm) ?? [];
-  const last = commands.findIndex((command) => command.includes('gateway.stage=auto'));
-  for (const command of commands.slice(0, last + 1)) {
-    const isInstall = command.startsWith('helm install');
-    await cluster.run('bash', '-c', isInstall ? `${command} ${values}` : command);
-    if (isInstall) await makeGatewaysBlockable(cluster);
-  }
-  await hurryValues(cluster);
+  const last = commands.findIndex((command) => command.startsWith('helm install'));
+  await cluster.run('bash', '-ec', `${commands.slice(0, last + 1).join('\n')} ${flags}`);
+  await untilEnforced(cluster);
+}
+
+/** Prepares a new installation for late gateways, and waits until the running ring has reached `enforce`. */
+export async function untilEnforced(cluster: Cluster): Promise<void> {
+  await makeGatewaysBlockable(cluster);
   await waitFor(cluster, TESTED, 'jsonpath={.status.stage}=enforce', 2 * PATIENCE_MS);
 }
 
