@@ -1,13 +1,14 @@
 /**
  * Decides whether a ring is new. A new ring can filter from its first packet, because it has no member to lose. A ring
- * that has run without fences may have members that the gateways do not know, so it must pass the safety checks. No I/O.
+ * that has run without fences may have members that the gateways do not know, so it must pass the safety checks.
+ * No I/O.
  */
 import type { RingAge } from '../../control/adoption/first-stage.ts';
 import { meshOf } from '../../inputs/kubernetes/mesh.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import type { PodOrigin, PodPlan } from './plan.ts';
 
-/** How many rings with outside members a gateway remembers. It forgets those first whose GossipRings left first. */
+/** How many rings with outside members a gateway remembers. The oldest are forgotten first. */
 const REMEMBERED_MAX = 2_000;
 
 interface PlannedPod {
@@ -18,7 +19,7 @@ interface PlannedPod {
 
 /** Returns the ring's age after a change of its pods. `before` is undefined if the gateway has just found the ring. */
 export function ringAgeOf(members: readonly PlannedPod[], before: RingAge | undefined): RingAge {
-  // A sibling, such as a cache, may be running before the first member exists, and has nobody to gossip with until then.
+  // A sibling, such as a cache, may run before the first member exists. Until then, it has nobody to gossip with.
   const running = members.filter(({ pod, origin }) => pod.running && origin?.siblingOf === undefined);
   if (running.length === 0) return before === 'old' ? 'old' : 'new';
   // A service mesh may intercept the gossip port.

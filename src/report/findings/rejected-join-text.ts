@@ -3,7 +3,7 @@ import { shellWord } from '../../core/protocol/codec/text.ts';
 import type { Headline } from './row.ts';
 import { nameList } from './words.ts';
 
-/** What an app has tried to join: another ring, the pods of a Service that no gateway selects, or an unknown address. */
+/** What an app has tried to join: another ring, a Service's pods that no gateway selects, or an unknown address. */
 export type JoinTarget = { readonly kind: 'ring' | 'service'; readonly name: string } | { readonly kind: 'address' };
 
 interface RejectedJoinFacts {
