@@ -9,7 +9,7 @@ import type { GossipView } from '../../core/gossip/view.ts';
 import type { Admission } from '../../core/policy/admission.ts';
 import type { PolicySettings } from '../../core/policy/decide.ts';
 import { listingOf, type Source } from '../../core/policy/source.ts';
-import type { Stage } from '../../core/policy/stage.ts';
+import { isBelow, type Stage } from '../../core/policy/stage.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import type { FenceConfig } from '../../inputs/config/resolve.ts';
 import type { KnownAddresses } from '../../proxy/contract.ts';
@@ -254,7 +254,15 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
       regressed = new Set(seen.fallbacks.map(({ address }) => address));
       return seen.fallbacks;
     },
-    lastLabelLossMs: () => lastLabelLossMs,
+    lastLabelLossMs() {
+      const { stage, evidence } = currentSnapshot().situation;
+      if (isBelow(stage, 'label')) return lastLabelLossMs;
+      // A member can lose the label and regain it between two calls of `labelRegressions`.
+      const endedMs = evidence.map(({ name, ownMs, unlabelled }) =>
+        name !== undefined && unlabelled !== undefined && unlabelled.lastMs < ownMs ? unlabelled.lastMs : 0,
+      );
+      return Math.max(lastLabelLossMs, ...endedMs);
+    },
     staleDestinations() {
       const seen = currentSnapshot();
       const { evidence, nowMs } = seen.situation;

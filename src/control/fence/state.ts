@@ -154,7 +154,7 @@ export interface AdoptionEvidence {
   step(to: Stage): Step;
   /** The peers that stopped sending our label and now send unlabelled frames, most recent first. */
   labelRegressions(): readonly LabelRegression[];
-  /** When `labelRegressions` last gained a member, or 0 if never. That member's fence was lowered or has stopped. */
+  /** When a member last stopped sending the label, or 0 if never. That member's fence was lowered or has stopped. */
   lastLabelLossMs(): number;
   /** The addresses that the app still sends to although DNS no longer lists them, most recent first. */
   staleDestinations(): readonly StaleDestination[];
