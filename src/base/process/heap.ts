@@ -15,3 +15,9 @@ const HEAP_GROWTH_PERCENT = 25;
 export function limitHeapGrowth(): void {
   setFlagsFromString(`--heap-growing-percent=${HEAP_GROWTH_PERCENT}`);
 }
+
+/** Also keeps the space for new objects at its initial size. By default, steady garbage grows it by over 100 MB. */
+export function keepHeapSmall(): void {
+  limitHeapGrowth();
+  setFlagsFromString('--semi-space-growth-factor=1');
+}

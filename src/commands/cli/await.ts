@@ -4,6 +4,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { CliError, EXIT, oneLine } from '../../base/process/exit.ts';
+import { keepHeapSmall } from '../../base/process/heap.ts';
 import { parseDuration } from '../../inputs/config/units.ts';
 import { isServiceName, lookUpService, type ServicePresence } from '../../inputs/discovery/service-name.ts';
 import { InstallationEvidence } from '../../modes/webhook/await-evidence.ts';
@@ -29,9 +30,13 @@ export interface AwaitEnv {
   print(line: string): void;
 }
 
-const REAL_ENV: AwaitEnv = { lookUpService, print: (line) => process.stdout.write(`${line}\n`) };
+export function runAwait(flags: AwaitFlags): Promise<number> {
+  // The init container may wait for days, with a memory limit of 100 MB.
+  setTimeout(keepHeapSmall, LONG_WAIT_MS).unref();
+  return awaitFences(flags, { lookUpService, print: (line) => process.stdout.write(`${line}\n`) });
+}
 
-export async function awaitFences(flags: AwaitFlags, env: AwaitEnv = REAL_ENV): Promise<number> {
+export async function awaitFences(flags: AwaitFlags, env: AwaitEnv): Promise<number> {
   const { admin, service } = flags;
   const timeout = flags.timeout ?? (service ? undefined : DEFAULT_TIMEOUT);
   const timeoutMs = timeout === undefined ? Number.POSITIVE_INFINITY : parseDuration(timeout);

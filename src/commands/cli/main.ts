@@ -276,7 +276,7 @@ function addOnline(program: Command, finish: Finish): void {
         "in a pod, wait only for as long as the cluster's DNS has this Service, given as NAME.NAMESPACE.svc",
       ).env('RINGFENCE_AWAIT_SERVICE'),
     )
-    .action(async (flags: AwaitFlags) => finish((await import('./await.ts')).awaitFences(flags)));
+    .action(async (flags: AwaitFlags) => finish((await import('./await.ts')).runAwait(flags)));
   online('stage')
     .description('change the stage of a running fence: observe, accept, label or enforce')
     .argument('<stage>', 'the target stage')
