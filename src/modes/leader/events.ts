@@ -48,13 +48,13 @@ export function eventsOf(before: RingStatus | undefined, after: RingStatus): rea
   // A status lacks `allFindings` if an earlier Ringfence release wrote it, or if the CRD is older. In that case it is
   // unknown which findings are new, so none is treated as new.
   const known = before?.allFindings ?? (before?.ring === undefined ? [] : allFindings);
-  for (const { code, text } of allFindings) {
+  for (const { code, level, text } of allFindings) {
     const { reason, effect, hasEvent } = rowOf({ code }).object ?? {};
     const isKnown = legacyMessagesOf(after).includes(text)
       ? legacyMessagesOf(before).includes(text)
       : known.some((one) => one.code === code);
     if (reason !== undefined && (effect === undefined || hasEvent) && !isKnown)
-      events.push({ type: 'Warning', reason, message: text });
+      events.push({ type: level === 'note' ? 'Normal' : 'Warning', reason, message: text });
   }
   if (step !== undefined && step.to !== before?.step?.to) {
     const gap = `Fences at ${after.stages?.join(' and ')} cut each other off, so the fences at ${step.from} are changing to ${step.to}.`;

@@ -4,6 +4,7 @@ import type { Situation } from '../../../src/control/adoption/readiness/situatio
 import type { FenceState } from '../../../src/control/fence/state.ts';
 import { parseCidr } from '../../../src/core/policy/admission.ts';
 import type { Stage } from '../../../src/core/policy/stage.ts';
+import { eventsOf } from '../../../src/modes/leader/events.ts';
 import { nextActionOf } from '../../../src/report/page/next-action.ts';
 import { changed } from '../../control/fence/state-kit.ts';
 import { objectOf, overNodes, overviewAt, RING, troubledFence } from './scenes.ts';
@@ -32,6 +33,8 @@ t.test('with an allowlist, the ring is protected by address only, and no alert f
         [ring.verdict.head, nextActionOf(ring).kind, object.verdict, codes],
         [`${RING} is protected by address only`, 'none', 'AddressOnly', ['address_only']],
       );
+      const events = eventsOf(undefined, object).map(({ type, reason }) => `${type} ${reason}`);
+      t.strictSame(events, ['Normal AddressOnly']);
     }
   }
 });
@@ -41,6 +44,13 @@ t.test('such a ring is Ready at accept under auto, but not if enforce is configu
   const readyWith = (stage: 'auto' | 'enforce') =>
     objectOf(nodes, { spec: { stage } }).conditions.find(({ type }) => type === 'Ready')?.status;
   t.strictSame([readyWith('auto'), readyWith('enforce')], ['True', 'False']);
+});
+
+t.test("if the fences keep the app's label, the leader learns that no member relies on the label alone", async (t) => {
+  const labelModes = { sends: 'own', takes: 'own', wire: 'own', keepsAppLabel: true } as const;
+  const unadmittedAt = async (stage: Stage) =>
+    (await reportsOf(stage, { ...KEY, tableMs: 0, labelModes }, LISTED)).nodes[0]?.report?.unadmitted;
+  t.strictSame([await unadmittedAt('accept'), await unadmittedAt('observe')], [[], undefined]);
 });
 
 t.test('without an allowlist, the ring is not protected', async (t) => {

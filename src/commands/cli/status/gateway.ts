@@ -180,6 +180,7 @@ function moreLine(more: number): readonly Block[] {
 /** Describes the ring's next stage change: whether it is safe, or what it is waiting for. */
 function nextLines({ name, next }: GatewayRingStatus, judged: RingOverview | undefined): readonly Block[] {
   if (next === null) return [];
+  if (judged?.ladder.next === null) return [line('next', `${judged.ladder.advice.head}. ${judged.ladder.advice.text}`)];
   const { to, readiness, waitsFor, fences, safe } = next;
   if (next.auto) return [line('next', `advances automatically${waitsFor === null ? '' : `; ${oneLine(waitsFor)}`}`)];
   if (readiness === 'safe') {

@@ -577,9 +577,11 @@ function checkAcceptsLabel(row: Evidence, situation: Situation): Objection | und
   const answered = (leg: ProbeLeg) =>
     leg.silentSinceMs === 0 && leg.answeredMs > 0 && situation.nowMs - leg.answeredMs <= situation.answerLifeMs;
   if (legs.length > 0 && legs.every(answered)) return checkFenceNotAtObserve(row, situation);
-  if (!isAliveOrSuspect(row)) return absentMemberObjection(row, situation);
   // Encrypted gossip without keys affects every member, so `ringObjections` reports it once for the whole ring.
   if (situation.sealedWithoutKeys) return undefined;
+  // So does TLS without certificates, where no member ever appears in gossip.
+  if (!isWithinWindow(situation.tableMs, situation) && situation.tlsWithoutCertificates?.()) return undefined;
+  if (!isAliveOrSuspect(row)) return absentMemberObjection(row, situation);
   const silent = legs.filter(({ silentSinceMs }) => silentSinceMs > 0);
   const suffix = fenceSuffix(row, situation.nowMs);
   if (silent.length === 0 && row.fence !== undefined && isKnownToDropLabel(row, situation)) {

@@ -12,7 +12,7 @@ import {
   removable,
   type Step,
 } from '../../../../src/control/adoption/readiness/readiness.ts';
-import { answerLifeMs, type Situation } from '../../../../src/control/adoption/readiness/situation.ts';
+import { answerLifeMs, knowsMembers, type Situation } from '../../../../src/control/adoption/readiness/situation.ts';
 import { FENCE_PROBLEM_TEXTS, spanText } from '../../../../src/control/adoption/readiness/texts.ts';
 import { needsTranslation, STAGE_INDEX, STAGES, type Stage } from '../../../../src/core/policy/stage.ts';
 import { containing, matches, startingWith } from '../../../matches.ts';
@@ -666,4 +666,15 @@ t.test('the notes say when a foreign member is cut off', async (t) => {
     noteOn('accept', { unlabelled: undefined }),
   ])
     matches(t, notes, [/advancing cuts it off/]);
+});
+
+t.test('unreadable gossip blocks a step up for the whole ring, and TLS blocks no step down', async (t) => {
+  const listed = [row({ name: undefined, state: undefined, listed: true, probe: undefined })];
+  const codesOf = (to: Stage, change: Partial<Situation>) =>
+    readiness(to, situation(listed, { stage: 'accept', tableMs: 0, ...change })).against.map(({ code }) => code);
+  const tls = { tlsWithoutCertificates: () => true };
+  t.strictSame(codesOf('label', tls), ['members_unknown']);
+  t.strictSame(codesOf('label', { sealedWithoutKeys: true }), ['members_unknown', 'sealed_without_keys']);
+  t.notOk(codesOf('observe', tls).includes('members_unknown'));
+  t.equal(knowsMembers(situation(listed, tls)), false, 'a member table from before TLS is stale');
 });
