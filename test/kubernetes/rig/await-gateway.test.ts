@@ -6,7 +6,7 @@ import type { AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
 import t from 'tap';
 import { parseConfig } from '../../../src/inputs/config/load.ts';
-import { listOf } from '../../../src/inputs/kubernetes/fields.ts';
+import { fieldsOf, listOf } from '../../../src/inputs/kubernetes/fields.ts';
 import { readLimitRange } from '../../../src/inputs/kubernetes/limit-range.ts';
 import { matchesSelector } from '../../../src/inputs/kubernetes/selector.ts';
 import { awaitGatewayPatch } from '../../../src/modes/webhook/await-gateway.ts';
@@ -41,7 +41,7 @@ t.test('the wait on an API server', { skip }, async (t) => {
   const webhook = createServer(authority.issue('webhook', ['127.0.0.1']), async (request, response) => {
     asked.push(Number.parseInt(request.url?.slice(1) ?? '', 10));
     const { uid, pod } = readReview(await text(request)) as { uid: string; pod: NewPod };
-    const { items } = await call('GET', '/api/v1/limitranges');
+    const { items } = fieldsOf(await call('GET', '/api/v1/limitranges'));
     const limitRanges = listOf(items).flatMap((one) => readLimitRange(one) ?? []);
     const patch = awaitGatewayPatch(
       pod,
