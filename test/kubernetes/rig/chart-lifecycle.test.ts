@@ -73,3 +73,19 @@ t.test('an installation', { skip }, async (t) => {
     t.not(await leaseUid(), uid, 'a new installation has another');
   });
 });
+
+t.test('if every node has a taint, the webhook tolerates the lasting ones', { skip }, async (t) => {
+  const server = await startApiServer(t);
+  const env = { HOME: t.testdir(), KUBECONFIG: server.kubeconfig };
+  const toleratedKeys = async (): Promise<readonly string[]> => {
+    await promisify(execFile)(helm(), ['upgrade', '--install', 'ringfence', CHART, '-n', 'default'], { env });
+    const path = '/apis/apps/v1/namespaces/default/deployments/ringfence-webhook';
+    const { spec } = (await server.call('GET', path)) as KubernetesObject;
+    return spec.template.spec.tolerations.map(({ key }: KubernetesObject) => key);
+  };
+  const taints = ['dedicated', 'node.kubernetes.io/unschedulable'].map((key) => ({ key, effect: 'NoSchedule' }));
+  await server.call('POST', '/api/v1/nodes', { metadata: { name: 'tainted' }, spec: { taints } });
+  const whileTainted = await toleratedKeys();
+  await server.call('POST', '/api/v1/nodes', { metadata: { name: 'free' } });
+  t.strictSame(whileTainted, [...(await toleratedKeys()), 'dedicated']);
+});

@@ -35,8 +35,32 @@ They must not tolerate every taint, as gateways do: an evicted replica would the
   {{- range .Values.tolerations }}
     {{- if and .key (not (hasPrefix "node.kubernetes.io/" .key)) }}{{ $tolerations = append $tolerations . }}{{ end }}
   {{- end }}
+  {{- range include "ringfence.webhook.unavoidable-taints" . | fromYamlArray }}
+    {{- $tolerations = append $tolerations (dict "key" . "operator" "Exists") }}
+  {{- end }}
 {{- end }}
-{{- toYaml $tolerations }}
+{{- toYaml (uniq $tolerations) }}
+{{- end }}
+
+{{/*
+If every node has a lasting taint, the keys of those taints. Without them, the replicas would stay Pending, and `helm install --wait` would fail.
+Someone who may not create roles may not list nodes either.
+*/}}
+{{- define "ringfence.webhook.unavoidable-taints" -}}
+{{- $keys := list }}
+{{- $hasFreeNode := false }}
+{{- if include "ringfence.creates-rbac" . }}
+  {{- range (lookup "v1" "Node" "" "").items }}
+    {{- $ofNode := list }}
+    {{- range dig "spec" "taints" list . }}
+      {{- $isTemporary := regexMatch `^(node\.kubernetes\.io/|karpenter\.sh/|ToBeDeletedByClusterAutoscaler$)` .key }}
+      {{- if and (ne .effect "PreferNoSchedule") (not $isTemporary) }}{{ $ofNode = append $ofNode .key }}{{ end }}
+    {{- end }}
+    {{- $hasFreeNode = or $hasFreeNode (empty $ofNode) }}
+    {{- $keys = concat $keys $ofNode }}
+  {{- end }}
+{{- end }}
+{{- ternary list (sortAlpha (uniq $keys)) $hasFreeNode | toYaml }}
 {{- end }}
 
 {{- define "ringfence.webhook.selector" -}}
