@@ -103,6 +103,8 @@ export interface FenceRules {
 export interface KnownAddresses {
   readonly members: readonly string[];
   readonly foreign: readonly string[];
+  /** Set if the app speaks TLS that the fence does not terminate, so that only addresses identify members. */
+  readonly isTlsUnread?: boolean;
 }
 
 /** A period in which the fence was dead, frozen or short of CPU, so that the kernel fallback filtered its gossip. */

@@ -125,4 +125,11 @@ t.test('Alertmanagers with TLS, at enforce', { skip }, async (t) => {
   );
   t.strictSame([await first.peers(), await second.peers(), await foreign.peers()], [2, 2, 1]);
   await saysAddressOnly(t, fence);
+
+  const rules = () => one.exec('nft', ['list', 'ruleset']);
+  await until('the kernel trusts addresses', () => /set trusting_\d+ \{[^}]*elements/.test(rules()));
+  await until('it knows the member', () => rules().includes(two.ipv4));
+  await fence.kill9();
+  await first.silence('later', 'passes the kernel fallback');
+  await t.resolves(until('it arrives while the fence is down', async () => (await second.silences()).length === 2));
 });

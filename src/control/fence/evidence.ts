@@ -287,7 +287,9 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
       const dialled = (lacksSecrets(situation) ? parts.peers.records(situation.nowMs) : [])
         .filter(({ address, lastSentMs }) => isWithinWindow(lastSentMs, situation) && admission.admits(address))
         .map(({ address }) => address);
-      return knownAddresses(withIdlePods(situation), records, situation.stage, dialled);
+      const known = knownAddresses(withIdlePods(situation), records, situation.stage, dialled);
+      const isTlsUnread = parts.settings().unterminatedTls === 'pass' && situation.tlsWithoutCertificates?.();
+      return isTlsUnread ? { ...known, isTlsUnread } : known;
     },
     isSpare: (address) => currentSnapshot().spare.has(address),
     isIdle: (address) => currentSnapshot().idleAddresses.has(address),

@@ -102,7 +102,7 @@ for (const [name, setup] of Object.entries({ plain: {}, encrypted: { isEncrypted
 t.test('without the keys the fence cannot tell, and does not call the ring isolated', async (t) => {
   const { overview } = await joined(t, { isEncrypted: true });
   await eventually('the warm-up ends', async () => (await overview()).verdict.code !== 'still_looking');
-  matches(t, (await overview()).verdict, { kind: 'unsure', head: 'The members of blue are not known' });
+  matches(t, (await overview()).verdict, { kind: 'no_merge_seen', code: 'address_only' });
 });
 
 /** A fence that no gossip reaches, with a check whose time the test sets. */

@@ -112,13 +112,17 @@ export function createKernelSync(
  * active before `observing` is cleared.
  */
 function factsOf(
-  { policy }: FenceRules,
+  { policy, addresses }: FenceRules,
   settings: HoldSettings,
   wasAdvanced: boolean,
 ): readonly (readonly [Fact, boolean])[] {
   const { stage, sends, takes, wire, takesAny, isLabelShared } = policy;
   const { whenDown, dscpMarks, opensAtObserve } = settings;
-  const translates = stage !== 'observe' && (wireLabelMode(stage, wire) !== sends || replacesAppLabel(policy));
+  // TLS passes unchanged and by address. Its connections can last for hours, and only handshakes carry DSCP marks, so
+  // the kernel may never have seen a member's mark.
+  const isTlsUnread = addresses?.isTlsUnread === true;
+  const translates =
+    stage !== 'observe' && !isTlsUnread && (wireLabelMode(stage, wire) !== sends || replacesAppLabel(policy));
   // `canPass` says whether the kernel may forward gossip while the fence is down. If the fence adds or strips the
   // cluster label (`translates`), the kernel cannot do that in its place. Frames would then arrive with a missing or
   // unexpected label, and be lost. The exception is an app that sends no label. In that case, the kernel can set a DSCP
@@ -131,7 +135,7 @@ function factsOf(
   // address. The kernel fallback can then trust members' addresses by default, which sets the flag `trusting`.
   const appRefuses = takes === 'own' && !takesAny && !isLabelShared;
   return [
-    ['trusting', whenDown !== 'closed' && (whenDown !== undefined || appRefuses)],
+    ['trusting', whenDown !== 'closed' && (whenDown !== undefined || appRefuses || isTlsUnread)],
     ['holding', holds],
     ['answeringMarks', stage === 'observe' && wasAdvanced && dscpMarks && whenDown !== 'closed'],
     ['sendingMarks', sendsMarks],
