@@ -26,7 +26,7 @@ export interface Predecessor {
 
 /**
  * - `new`: the gateway saw the ring before any of its members ran.
- * - `presumably_new`: the gateway came later, but every running member has the init container that waits for a fence.
+ * - `presumably_new`: the gateway came later, but every running member is young, and has waited for its fence.
  * - `old`: the ring has run without fences, or may have members that are not its pods.
  */
 export type RingAge = 'new' | 'presumably_new' | 'old';
@@ -198,7 +198,8 @@ function defaultStage({ birthStage, floor }: FenceConfig, facts: StartFacts): St
   // that test only at `observe`. The GossipRing's stage (`reached`) may be higher, so ignore it until the peers' fences
   // have been queried.
   if (pod?.wasPortTaken) return (peerStages && reached) ?? annotated ?? floor;
-  // An init container proves nothing if the app has run without a fence anyway, as between two installations.
-  const isRingNew = pod?.ringAge === 'new' || (pod?.ringAge === 'presumably_new' && !ranUnfenced);
+  // An init container proves nothing if the app has run without a fence anyway, as between two installations, or with a
+  // fence for another ring or port.
+  const isRingNew = pod?.ringAge === 'new' || (pod?.ringAge === 'presumably_new' && !ranUnfenced && !pod.wasGuarded);
   return reached ?? annotated ?? (isRingNew ? birthStage : undefined) ?? floor;
 }

@@ -31,6 +31,8 @@ export interface Pod extends FenceWaitFields {
    * addresses are known.
    */
   readonly hostEndpoints?: readonly HostEndpoint[];
+  /** When the pod was created, by the API server's clock. Set only if the pod waits for its fence. */
+  readonly createdAt?: string;
   /** Whether its containers have started. */
   readonly running: boolean;
   /** Set while the pod is ready, which means that Services route to it. */
@@ -76,7 +78,7 @@ export const ANNOTATION_PREFIX = 'ringfence.dev/';
 /** Parses an object from `/api/v1/pods`. Returns undefined if it is not a pod. */
 export function readPod(object: unknown): Pod | undefined {
   const { metadata, spec, status } = fieldsOf(object);
-  const { uid, namespace, name, labels, annotations, deletionTimestamp } = fieldsOf(metadata);
+  const { uid, namespace, name, labels, annotations, creationTimestamp, deletionTimestamp } = fieldsOf(metadata);
   const { nodeName, affinity, hostNetwork, containers, initContainers } = fieldsOf(spec);
   const { phase, podIP, podIPs, conditions } = fieldsOf(status);
   if (typeof uid !== 'string' || typeof namespace !== 'string' || typeof name !== 'string') return undefined;
@@ -91,6 +93,7 @@ export function readPod(object: unknown): Pod | undefined {
   const hostEndpoints = readHostEndpoints(running, status);
   const unschedulable = readUnschedulable(affinity, conditions);
   const mesh = readMeshSettings(textsOf(labels), textsOf(annotations));
+  const waitFields = readFenceWaitFields(spec, status);
   return {
     uid,
     namespace,
@@ -111,7 +114,8 @@ export function readPod(object: unknown): Pod | undefined {
     ...(httpPorts.length > 0 && { httpPorts }),
     ...(bindPort !== undefined && { bindPort }),
     ...(mesh && { mesh }),
-    ...readFenceWaitFields(spec, status),
+    ...waitFields,
+    ...(waitFields.awaitsFence && typeof creationTimestamp === 'string' && { createdAt: creationTimestamp }),
     ...(running.some(isPrivileged) && { isPrivileged: true }),
   };
 }

@@ -76,7 +76,7 @@ export const ANNOTATIONS = {
   cluster: clusterTemplate.describe('Overrides `gateway.cluster`.'),
   port: ports.describe('Overrides `gateway.ports`. Comma-separated.'),
   'extra-ports': ports.describe(
-    'Additional gossip ports, comma-separated. Each port gets a separate ring, which is named `port-PORT.RING` and starts at `observe`.',
+    'Additional gossip ports, comma-separated. Each port gets a separate ring, which is named `port-PORT.RING`.',
   ),
   stage: stage.unwrap().describe('Overrides `stage`.'),
   sends: sends.unwrap().describe('Overrides `app.sends`.'),

@@ -180,7 +180,7 @@ export function createGateway(options: GatewayOptions): Gateway {
         ringAges.delete(ring);
         // This ring is gone. Each namespace has a limit on rings, so a ring that was refused earlier may fit now.
         refresh();
-      } else ringAges.set(ring, ringAgeOf(members, ringAges.get(ring)));
+      } else ringAges.set(ring, ringAgeOf(members, ringAges.get(ring), options.clock.wallNow()));
     }
     joinTargets.apply(changes);
     options.podLists.take(byRing.all, findRingServices(snapshot.services ?? [], joinTargets.all));

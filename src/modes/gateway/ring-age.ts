@@ -11,6 +11,9 @@ import type { PodOrigin, PodPlan } from './plan.ts';
 /** How many rings with outside members a gateway remembers. The oldest are forgotten first. */
 const REMEMBERED_MAX = 2_000;
 
+/** The leader records a new ring within seconds. One with older pods was renamed, or selected late. */
+const YOUNG_MS = 10 * 60_000;
+
 interface PlannedPod {
   readonly pod: Pod;
   readonly origin?: PodOrigin | undefined;
@@ -18,14 +21,16 @@ interface PlannedPod {
 }
 
 /** Returns the ring's age after a change of its pods. `before` is undefined if the gateway has just found the ring. */
-export function ringAgeOf(members: readonly PlannedPod[], before: RingAge | undefined): RingAge {
+export function ringAgeOf(members: readonly PlannedPod[], before: RingAge | undefined, wallMs: number): RingAge {
   // A sibling, such as a cache, may run before the first member exists. Until then, it has nobody to gossip with.
   const running = members.filter(({ pod, origin }) => pod.running && origin?.siblingOf === undefined);
   if (running.length === 0) return before === 'old' ? 'old' : 'new';
   // A service mesh may intercept the gossip port.
   if (running.some(({ pod, plan }) => plan.fences.length === 0 || meshOf(pod.mesh) !== undefined)) return 'old';
   if (before !== undefined) return before;
-  return running.every(({ pod }) => pod.awaitsFence) ? 'presumably_new' : 'old';
+  const hasJustWaited = ({ pod }: PlannedPod): boolean =>
+    pod.awaitsFence === true && wallMs - Date.parse(pod.createdAt ?? '') <= YOUNG_MS;
+  return running.every(hasJustWaited) ? 'presumably_new' : 'old';
 }
 
 /**

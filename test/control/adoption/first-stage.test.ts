@@ -76,6 +76,7 @@ t.test('only a new ring starts at the stage that is configured for it', async (t
   t.equal(start({ pod: podWith({ ringAge: 'new' }) }, config).stage, 'enforce');
   t.equal(start({ pod: podWith({ ringAge: 'new' }), ranUnfenced: true }, config).stage, 'enforce');
   t.equal(start({ pod: podWith({ ringAge: 'presumably_new' }) }, config).stage, 'enforce');
+  t.equal(start({ pod: podWith({ ringAge: 'presumably_new', wasGuarded: true }) }, config).stage, 'observe');
   t.equal(start({ pod: podWith({ ringAge: 'presumably_new' }), ranUnfenced: true }, config).stage, 'observe');
   t.equal(start({ pod: podWith({ ringAge: 'new' }), reached: 'accept' }, config).stage, 'accept');
   t.equal(start({ pod: podWith() }, config).stage, 'observe');

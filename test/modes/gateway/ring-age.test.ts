@@ -1,4 +1,5 @@
 import t from 'tap';
+import type { RingAge } from '../../../src/control/adoption/first-stage.ts';
 import type { FenceConfig } from '../../../src/inputs/config/resolve.ts';
 import type { Pod } from '../../../src/inputs/kubernetes/pod.ts';
 import { rememberOutsideMembers, ringAgeOf } from '../../../src/modes/gateway/ring-age.ts';
@@ -12,26 +13,30 @@ const member = (fields: Partial<Pod>, manifest = tempoPod()) => ({
 });
 const PENDING = member({ running: false });
 const RUNNING = member({ running: true });
-const WAITED = member({ running: true, awaitsFence: true });
+const WAITED = member({ running: true, awaitsFence: true, createdAt: '2027-01-01T00:00:00Z' });
+
+const ageOf = (members: Parameters<typeof ringAgeOf>[0], before: RingAge | undefined, time = '00:10:00') =>
+  ringAgeOf(members, before, Date.parse(`2027-01-01T${time}Z`));
 
 t.test('a ring is new if the gateway finds it before its members run', async (t) => {
-  t.equal(ringAgeOf([PENDING], undefined), 'new');
-  t.equal(ringAgeOf([RUNNING, PENDING], 'new'), 'new');
-  t.equal(ringAgeOf([RUNNING, PENDING], undefined), 'old');
-  t.equal(ringAgeOf([PENDING], 'old'), 'old', 'a restart of all pods does not make it new');
-  t.equal(ringAgeOf([PENDING, { ...RUNNING, origin: { siblingOf: [] } }], undefined), 'new', 'a sibling came first');
+  t.equal(ageOf([PENDING], undefined), 'new');
+  t.equal(ageOf([RUNNING, PENDING], 'new'), 'new');
+  t.equal(ageOf([RUNNING, PENDING], undefined), 'old');
+  t.equal(ageOf([PENDING], 'old'), 'old', 'a restart of all pods does not make it new');
+  t.equal(ageOf([PENDING, { ...RUNNING, origin: { siblingOf: [] } }], undefined), 'new', 'a sibling came first');
 });
 
 t.test('a gateway that comes later presumes that from the init containers', async (t) => {
-  t.equal(ringAgeOf([WAITED, PENDING], undefined), 'presumably_new');
-  t.equal(ringAgeOf([WAITED, WAITED], 'presumably_new'), 'presumably_new');
-  t.equal(ringAgeOf([WAITED, RUNNING], undefined), 'old');
+  t.equal(ageOf([WAITED, PENDING], undefined), 'presumably_new');
+  t.equal(ageOf([WAITED, WAITED], 'presumably_new'), 'presumably_new');
+  t.equal(ageOf([WAITED, RUNNING], undefined), 'old');
+  t.equal(ageOf([WAITED], undefined, '00:10:01'), 'old', 'the pod has run under another name');
 });
 
 t.test('a member that runs without a fence, or in a mesh, makes its ring old', async (t) => {
-  t.equal(ringAgeOf([WAITED, { ...WAITED, plan: { fences: [] } }], 'new'), 'old');
+  t.equal(ageOf([WAITED, { ...WAITED, plan: { fences: [] } }], 'new'), 'old');
   const meshed = member({ running: true }, tempoPod({ annotations: { 'sidecar.istio.io/status': '{}' } }));
-  t.equal(ringAgeOf([meshed], 'new'), 'old');
+  t.equal(ageOf([meshed], 'new'), 'old');
 });
 
 t.test('only a ring that filters by its pods alone is known to have no outside members', async (t) => {
