@@ -176,7 +176,9 @@ function gatewaySyntax(): object {
 
 export function renderChartSchema(): string {
   const { properties, ...schema } = z.toJSONSchema(VALUES, { io: 'input' });
-  const config = configJsonSchema() as { properties: Record<'gateway' | 'log', { properties: Record<string, object> }> };
+  const config = configJsonSchema() as {
+    properties: Record<'gateway' | 'log', { properties: Record<string, object> }>;
+  };
   const { gateway: settings, log } = config.properties;
   const stage = {
     description: 'The target stage of every ring. With manual, the chart configures no stage.',

@@ -43,9 +43,7 @@ t.test('config/sidecar.yaml', async (t) => {
   const { fences, admin, notes } = loadConfig(join(root, 'config/sidecar.yaml'), env);
   matches(t, fences, [{ cluster: 'tempo.traces', stage: 'enforce', ceiling: undefined, drainGraceMs: 25_000 }]);
   matches(t, fences, [{ sources: [{ kind: 'dns', name: 'gossip-ring.traces.svc.cluster.local.' }], cidrs: [] }]);
-  matches(t, loadConfig(join(root, 'config/sidecar.yaml'), SIDECAR_ENV).fences, [
-    { auto: true },
-  ]);
+  matches(t, loadConfig(join(root, 'config/sidecar.yaml'), SIDECAR_ENV).fences, [{ auto: true }]);
   t.strictSame(fences[0]?.mode, {
     kind: 'transparent',
     port: 7946,
