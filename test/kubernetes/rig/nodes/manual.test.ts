@@ -161,7 +161,7 @@ async function recycleAddresses(t: Test, cluster: Cluster): Promise<void> {
 async function refuseAtFormerAddresses(cluster: Cluster, pods: readonly Pod[]): Promise<void> {
   const used = new Set((await rings.memberPods(cluster)).map(({ address }) => address));
   for (const { node, address } of pods.filter((pod) => !used.has(pod.address)))
-    await cluster.onNode(node, 'ip', 'address', 'add', `${address}/32`, 'dev', 'lo', 'scope', 'host');
+    await cluster.onNode(node, 'ip', 'address', 'replace', `${address}/32`, 'dev', 'lo', 'scope', 'host');
 }
 
 /** A new pod mostly dials before it has its fence, so a member of serf that has one dials too. */
