@@ -111,7 +111,7 @@ async function excludeNode(t: Test, cluster: Cluster): Promise<void> {
   await upgrade(
     cluster,
     '--set-json=imagePullSecrets=[]',
-    ...set([onlyNode1, `webhook.awaitTimeout=${AWAIT_TIMEOUT_S}s`]),
+    ...set([onlyNode1, 'gateway.stage=auto', `webhook.awaitTimeout=${AWAIT_TIMEOUT_S}s`]),
   );
   await lossyScene(t, cluster, [], async () => {
     const createdMs = Date.now();
