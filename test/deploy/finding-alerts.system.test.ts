@@ -22,7 +22,7 @@ t.test('every headline that can mean trouble has an alert, and every alert is as
   const isInShortSet = (code: string) => SHORT_ALERTS.some(({ expr }) => new RegExp(`["|]${code}["|]`).test(expr));
   t.strictSame(
     FINDING_CODES.filter((code) => FINDINGS[code].verdict && !FINDINGS[code].alert && !isInShortSet(code)),
-    ['health_unknown', 'signal_unknown', 'opted_out', 'no_gossip', 'idle', 'isolated'],
+    ['health_unknown', 'signal_unknown', 'address_only', 'opted_out', 'no_gossip', 'idle', 'isolated'],
   );
   for (const { alert } of Object.values(FINDINGS))
     if (alert !== undefined)

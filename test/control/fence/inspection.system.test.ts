@@ -145,7 +145,7 @@ t.test('keys that open nothing are said in metric, status and log, until the rig
 
 for (const stage of ['observe', 'accept']) {
   t.test(`at ${stage} the excerpt says what came in place of gossip, without its credentials`, async (t) => {
-    const { port, get, running } = await startListen(t, { stage });
+    const { port, get, running } = await startListen(t, { stage, tls: { unterminated: 'reject' } });
     const headers = { 'user-agent': 'Prometheus/2.53.0', authorization: 'Bearer hunter2' };
     await t.rejects(fetch(`http://127.0.0.1:${port}/metrics?token=hunter2`, { headers }));
     const tls = connectTls({ host: '127.0.0.1', port, servername: 'tempo.example' }).on('error', () => {});
