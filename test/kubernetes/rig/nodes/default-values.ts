@@ -1,42 +1,30 @@
 /**
  * An installation with no value but the image protects every ring, whichever tool has made it. Meanwhile, clients write
- * through the hash rings of a fenced ring and its unfenced control. INSTALLERS selects the tools, and LATE_MINUTES sets
- * how late the new node's gateway is.
+ * through the hash rings of a fenced ring and its unfenced control. LATE_MINUTES sets how late the new node's gateway is.
  */
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join, relative } from 'node:path';
-import t, { type Test } from 'tap';
-import { type Cluster, sleep, waitUntil } from '../kubernetes/rig/nodes/cluster.ts';
-import { leakedDuring, startForeignRing } from '../kubernetes/rig/nodes/foreign-ring.ts';
-import { askGateways, logLines } from '../kubernetes/rig/nodes/gateways.ts';
-import { blockGateway, unblockGateway, untilGatewaysReady } from '../kubernetes/rig/nodes/late-gateways.ts';
+import type { Test } from 'tap';
+import { matches } from '../../../matches.ts';
+import { type Cluster, sleep, waitUntil } from './cluster.ts';
+import { leakedDuring, startForeignRing } from './foreign-ring.ts';
+import { askGateways, logLines } from './gateways.ts';
+import { blockGateway, unblockGateway } from './late-gateways.ts';
 import {
   addExtraPods,
   appStates,
   CONTROL,
   DISTRIBUTOR,
   extraPodsOf,
-  installAsInReadme,
   QUERIER,
-  README_IMAGE,
   servingScene,
   startServingRings,
   TESTED,
-  untilEnforced,
   untilStarted,
-} from '../kubernetes/rig/nodes/new-pods.ts';
-import { statusOf, waitFor } from '../kubernetes/rig/nodes/ring-objects.ts';
-import { applyRing, isOfRing, memberPods, NAMESPACE, type Ring } from '../kubernetes/rig/nodes/rings.ts';
-import { scene } from '../kubernetes/rig/nodes/scene.ts';
-import { requireNodes } from '../lab/tools.ts';
-import { matches } from '../matches.ts';
+} from './new-pods.ts';
+import { statusOf, waitFor } from './ring-objects.ts';
+import { applyRing, isOfRing, memberPods, NAMESPACE, type Ring } from './rings.ts';
+import { scene } from './scene.ts';
 
 const LATE_MS = Number(process.env['LATE_MINUTES'] ?? 15) * 60_000;
-const INSTALLERS: Record<string, (t: Test, cluster: Cluster) => Promise<void>> = {
-  helm: (_, cluster) => installAsInReadme(cluster, []),
-  kustomize: installWithKustomize,
-};
 const RELEASES: readonly Ring[] = [1, 2, 3, 4, 5].map((i) => ({ name: `new-${i}`, app: 'dskit', isFenced: true }));
 /** Its name covers the members of all RELEASES. */
 const ANY_RELEASE: Ring = { name: 'new', app: 'dskit', isFenced: true };
@@ -45,30 +33,16 @@ const UNFENCED: Ring = { name: 'unfenced', app: 'dskit', isFenced: false };
 const REMEMBERED = [...RELEASES, UNFENCED].map((_, i) => `10.77.1.${200 + i}`);
 const JOINING = [DISTRIBUTOR, QUERIER];
 
-for (const name of process.env['INSTALLERS']?.split(',') ?? Object.keys(INSTALLERS)) {
-  t.test(`installed with ${name}`, { skip: requireNodes() }, async (t) => {
-    const cluster = await startServingRings(t);
-    const scenes: Record<string, (t: Test) => Promise<unknown>> = {
-      'a running ring reaches enforce': (t) => servingScene(t, cluster, [], async () => INSTALLERS[name]?.(t, cluster)),
-      'five new releases start at addresses that a foreign ring dials': (t) => startReleases(t, cluster),
-      "a new node's gateway is late": (t) => joinNode(t, cluster),
-      'the node is drained': (t) => drain(t, cluster),
-    };
-    for (const [title, play] of Object.entries(scenes)) if (t.passing()) await t.test(title, play);
-  });
-}
-
-async function installWithKustomize(t: Test, cluster: Cluster): Promise<void> {
-  const directory = mkdtempSync(join(tmpdir(), 'ringfence-kustomization-'));
-  t.teardown(() => rmSync(directory, { recursive: true }));
-  const kustomization = {
-    resources: [relative(directory, 'deploy/kustomize')],
-    images: [{ name: 'ringfence', newName: README_IMAGE.split(':')[0] }],
+/** `install` must end with `untilEnforced`. */
+export async function testDefaultValues(t: Test, install: (cluster: Cluster) => Promise<void>): Promise<void> {
+  const cluster = await startServingRings(t);
+  const scenes: Record<string, (t: Test) => Promise<unknown>> = {
+    'a running ring reaches enforce': (t) => servingScene(t, cluster, [], () => install(cluster)),
+    'five new releases start at addresses that a foreign ring dials': (t) => startReleases(t, cluster),
+    "a new node's gateway is late": (t) => joinNode(t, cluster),
+    'the node is drained': (t) => drain(t, cluster),
   };
-  writeFileSync(join(directory, 'kustomization.yaml'), JSON.stringify(kustomization));
-  await cluster.run('kubectl', 'apply', '-k', directory);
-  await untilGatewaysReady(cluster);
-  await untilEnforced(cluster);
+  for (const [title, play] of Object.entries(scenes)) if (t.passing()) await t.test(title, play);
 }
 
 async function startReleases(t: Test, cluster: Cluster): Promise<void> {
