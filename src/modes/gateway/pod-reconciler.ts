@@ -83,7 +83,6 @@ export interface SharedNodeState {
    * open or close. It is also in use while the gateway is removing leftover rules from it.
    */
   isInUse(file: string): boolean;
-  /** Whether this gateway saw the ring before any of the ring's pods was running. */
   ringAge(ring: string): RingAge;
   reconcileAll(): void;
 }

@@ -46,12 +46,13 @@ export interface CommandTarget {
 }
 
 export function rolloutOf(ring: RingReading, step: StepOverCluster | undefined, target: CommandTarget): Ladder {
+  const ofUnreadable = unreadAdvice(ring);
   return {
     stage: ring.lowest.stage,
     since: time(ring.clock, ring.lowest.stageSinceMs),
-    advice: unreadAdvice(ring) ?? (step === undefined ? topAdvice(ring) : stepAdvice(ring.lowest.stage, step)),
+    advice: ofUnreadable ?? (step === undefined ? topAdvice(ring) : stepAdvice(ring.lowest.stage, step)),
     rungs: stagesOf(ring),
-    next: step === undefined || unreadAdvice(ring) !== undefined ? null : nextOf(ring, step, target),
+    next: step === undefined || ofUnreadable !== undefined ? null : nextOf(ring, step, target),
   };
 }
 
