@@ -199,7 +199,7 @@ spec:
                   properties:
                     unterminated:
                       type: string
-                      description: How to handle TLS connections that the fence does not terminate, at accept or higher. Their cluster label is unreadable. With pass, the allowlist still applies.
+                      description: How to handle TLS connections that the fence does not terminate, at accept or higher. Their cluster label is unreadable. With pass, the default, the allowlist still applies.
                       enum:
                         - reject
                         - pass
@@ -667,6 +667,38 @@ spec:
                         - enforce
                     atMs:
                       type: integer
+                rollback:
+                  type: object
+                  description: Set if Ringfence 0.4.0 would reject the ring's encrypted gossip. It then holds the last command, and status.manualStep only tells gateways of 0.4.0 to turn off filtering.
+                  properties:
+                    manualStep:
+                      type: object
+                      required:
+                        - kind
+                        - stage
+                        - sequence
+                        - atMs
+                      properties:
+                        kind:
+                          type: string
+                          description: The effect of the command. `down` means that it lowered the stage, and stops the ring from advancing. `up` means that it cancelled an earlier `down` command. `ended` means that it no longer applies.
+                          enum:
+                            - down
+                            - up
+                            - ended
+                        stage:
+                          type: string
+                          enum:
+                            - observe
+                            - accept
+                            - label
+                            - enforce
+                        sequence:
+                          type: integer
+                          description: The sequence number of this --fleet command. Later commands have higher numbers. It is 0 if the ring has had no command with a sequence number.
+                        atMs:
+                          type: integer
+                          description: When the command was run, in milliseconds since the epoch.
                 raisedTo:
                   type: string
                   description: The stage that all fences were manually advanced to, if it is above the configured stage.

@@ -17,3 +17,16 @@ export function unreadProtectionOf({ config, adoption }: FenceState): UnreadProt
   const requiresRingLabel = sealedWithoutKeys && stage === 'enforce' && labelModes.appLabel === undefined;
   return requiresRingLabel ? undefined : 'none';
 }
+
+/**
+ * Whether a fence of 0.4.0, with the same settings and stage, would reject the app's gossip. Undefined until this fence
+ * has seen some of it.
+ */
+export function wouldLastReleaseReject({ config, adoption }: FenceState): boolean | undefined {
+  if (adoption.machine.starting()) return undefined;
+  const { stage, labelModes, tlsWithoutCertificates, sealedWithoutKeys, tableMs } = adoption.evidence.situation();
+  if (stage === 'observe') return false;
+  if (labelModes.keepsAppLabel) return true;
+  if (tlsWithoutCertificates?.()) return !config.isUnterminatedTlsExplicit;
+  return sealedWithoutKeys || tableMs > 0 ? false : undefined;
+}

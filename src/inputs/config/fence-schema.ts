@@ -108,9 +108,9 @@ const tls = z
       ),
     unterminated: z
       .enum(['reject', 'pass'])
-      .default('pass')
+      .optional()
       .describe(
-        'How to handle TLS connections that the fence does not terminate, at accept or higher. Their cluster label is unreadable. With pass, the allowlist still applies.',
+        'How to handle TLS connections that the fence does not terminate, at accept or higher. Their cluster label is unreadable. With pass, the default, the allowlist still applies.',
       ),
   })
   .prefault({})

@@ -126,6 +126,7 @@ export interface FenceConfig {
    */
   readonly graceMs: number;
   readonly unterminatedTls: 'pass' | 'reject';
+  readonly isUnterminatedTlsExplicit: boolean;
   readonly shield: boolean;
   /** Whether the fence removes foreign members from the gossip that it forwards. */
   readonly quarantine: boolean;
@@ -228,7 +229,8 @@ export function resolveFence(fence: FenceFile): FenceConfig {
     mode: modeOf(fence),
     engine: fence.engine,
     cidrs: fence.admit.cidrs.map(parseCidr).filter((cidr): cidr is Cidr => cidr !== undefined),
-    unterminatedTls: unterminated,
+    unterminatedTls: unterminated ?? 'pass',
+    isUnterminatedTlsExplicit: unterminated !== undefined,
     shield: fence.shield,
     quarantine: fence.quarantine === true,
     stripsOtherRings: fence.quarantine !== false,
