@@ -419,6 +419,12 @@ export interface DataPath {
    * the promise might never settle.
    */
   proveRules?(gossipFamilies: readonly (4 | 6)[]): Promise<string | undefined>;
+  /**
+   * Tells the nftables rules of all the ring's members that Ringfence is being turned off or removed. Rules whose fence
+   * is down then pass all gossip until a fence returns. Rules beside a running fence ignore it. The message can be
+   * lost, so call this repeatedly.
+   */
+  releasePeers?(): void;
   /** Whether another gateway has the same ports open, as during an update. */
   hasSecondGateway?(): Promise<boolean>;
   /**

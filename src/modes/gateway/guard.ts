@@ -301,14 +301,29 @@ function warnOnce(log: Log, text: string): void {
  * Removes a gateway's nftables rules from the pod, and releases the pod's network namespace. Resolves to true if there
  * were any rules. Rejects with a StartError.
  */
-export async function removeGatewayRules(kernel: PodKernel): Promise<boolean> {
-  try {
+export function removeGatewayRules(kernel: PodKernel): Promise<boolean> {
+  return changeGatewayRules(kernel, async () => {
     // A sidecar's init container may be halfway through installing its own rules. So change nothing unless Ringfence's
     // nftables table exists.
     const { changes } = await kernel.removeRules(OWNER, { needsTable: true });
     return changes.length > 0;
+  });
+}
+
+/**
+ * Makes the nftables rules that a gateway left in the pod pass all gossip, and releases the pod's network namespace.
+ * The rules keep sending their DSCP marks, so peers that still filter keep accepting this member. A running fence
+ * undoes the change at once. Resolves to true if there were any rules. Rejects with a StartError.
+ */
+export function allowAllGossip(kernel: PodKernel): Promise<boolean> {
+  return changeGatewayRules(kernel, () => kernel.allowAll(OWNER));
+}
+
+async function changeGatewayRules(kernel: PodKernel, change: () => Promise<boolean>): Promise<boolean> {
+  try {
+    return await change();
   } catch (error) {
-    // A gateway has nothing to remove if the rules belong to a sidecar, or if this is the node's own network namespace,
+    // A gateway has nothing to change if the rules belong to a sidecar, or if this is the node's own network namespace,
     // where gateways never install rules. The node's namespace can turn up here because Docker keeps it in the same
     // directory as the pods' namespaces.
     if (error instanceof StartError && ['other_fence', 'host_network'].includes(error.code)) return false;

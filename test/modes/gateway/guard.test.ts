@@ -55,6 +55,11 @@ class MockKernel implements PodKernel {
     return this.hasTable ? { done: ['the table'], changes: ['the table'] } : NO_CHANGES;
   }
 
+  async allowAll() {
+    this.#record('allow all');
+    return this.hasTable;
+  }
+
   async startAdmin() {
     this.#record('serve');
     return { address: { address: '::', port: 1 }, stop: async () => this.#record('stop serving') };

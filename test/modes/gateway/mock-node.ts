@@ -128,6 +128,7 @@ export class MockNode implements GatewayNode {
       installRules: () => setRules(true),
       installWatchRulesOnly: async () => {},
       removeRules: () => setRules(false),
+      allowAll: async () => this.hasRules,
       startAdmin: async (_state, { address }) => this.#serve(`the pod's admin API on ${address.address}`),
       close() {},
     };

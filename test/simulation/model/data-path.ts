@@ -28,6 +28,7 @@ export class MemoryPath implements DataPath {
   readonly #gates: Readonly<Record<Direction, PacketGate>>;
   readonly #remotes = new Remotes();
   #isStopped = false;
+  #allowsAll = false;
   #stopAppChecks = (): void => {};
 
   constructor(process: SimulatedProcess, sandbox: Sandbox, parts: PathParts) {
@@ -67,6 +68,16 @@ export class MemoryPath implements DataPath {
   /** The stage by which it treats gossip. */
   get stage(): Stage {
     return this.#parts.worker.rules().policy.stage;
+  }
+
+  /** Whether the kernel passes all gossip while this fence is down. */
+  get passesAllWhenDown(): boolean {
+    return this.stage === 'observe' || this.#allowsAll;
+  }
+
+  /** Makes the kernel pass all gossip until this fence, or its successor, runs again. */
+  allowAll(): void {
+    this.#allowsAll = !this.isResponsive;
   }
 
   get appSendsLabel(): boolean {
@@ -189,6 +200,7 @@ export class MemoryPath implements DataPath {
   }
 
   #checkApp(): void {
+    this.#allowsAll = false;
     if (this.isPortClosed()) this.#health.failed(`nothing listens on TCP port ${GOSSIP_PORT}`);
     else this.#health.connected();
   }

@@ -121,6 +121,11 @@ export class SimulatedGatewayNode implements GatewayNode {
       installRules: () => setRules(true),
       installWatchRulesOnly: async () => void (await setRules(false)),
       removeRules: () => setRules(false),
+      allowAll: async () => {
+        await this.#process.sleep(RULES_CHANGE_MS);
+        sandbox.path?.allowAll();
+        return sandbox.hasRules;
+      },
       startAdmin: async (state, options) => this.#serve(sandbox, state, options),
       close() {},
     };

@@ -57,7 +57,7 @@ export class Sandbox extends Host {
     const { path } = this;
     if (!this.hasRules || path === undefined || address === this.address) return 'passed';
     if (path.isResponsive) return path;
-    if (path.stage === 'observe' || this.#isMutualMember(this.peerAt(address))) return 'passed';
+    if (path.passesAllWhenDown || this.#isMutualMember(this.peerAt(address))) return 'passed';
     return path.isOpen ? path : 'dropped';
   }
 

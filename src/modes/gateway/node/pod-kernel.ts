@@ -2,6 +2,7 @@
 
 import type { Network } from '../../../proxy/network.ts';
 import {
+  allowAll,
   type InterceptResult,
   installRules,
   leaveOnlyWatch,
@@ -33,6 +34,8 @@ export interface PodKernel {
    */
   installWatchRulesOnly(fences: readonly FencePorts[]): Promise<void>;
   removeRules(owner: Pick<FencePorts, 'fence'>, options?: { readonly needsTable: boolean }): Promise<InterceptResult>;
+  /** Makes the rules pass all gossip while their fences are down. Resolves to false if the pod has no rules. */
+  allowAll(owner: Pick<FencePorts, 'fence'>): Promise<boolean>;
   /** Serves the admin API in the pod. */
   startAdmin(state: ProcessState, options: AdminOptions): Promise<AdminServer>;
   /** Releases the namespace. All sockets in it must already be closed. */
@@ -54,6 +57,7 @@ export function openPodKernel(calls: Syscalls, file: string): PodKernel {
     installRules: (options) => changeRules((place) => installRules(options, place)),
     installWatchRulesOnly: (fences) => changeRules((place) => leaveOnlyWatch(fences, place)),
     removeRules: (owner, options) => changeRules((place) => removeRules([owner], place, options)),
+    allowAll: (owner) => changeRules((place) => allowAll([owner], place)),
     startAdmin: async (state, options) =>
       startAdmin(state, { ...options, socket: network.bindStream(options.address.port, options.address.address) }),
     close: network.close,

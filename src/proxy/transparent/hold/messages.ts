@@ -130,6 +130,13 @@ export const FACTS = [
 ] as const;
 export type Fact = (typeof FACTS)[number];
 
+/**
+ * To pass all gossip for a fence that is down, set `observing` and clear these flags. With `holding`, the rules would
+ * still drop the handshakes of a member that has stopped sending DSCP marks. Without `greeted`, a fence that is
+ * running, or that returns, restores all of its flags at its next renewal.
+ */
+export const CLEARED_TO_ALLOW_ALL: readonly Fact[] = ['holding', 'greeted'];
+
 export const factOrder = (fact: Fact, holds: boolean): number => (holds ? 40 : 60) + FACTS.indexOf(fact);
 
 /**

@@ -11,7 +11,7 @@
 import { markText } from '../kernel/layout.ts';
 import { kernelPathRules, kernelPathSets } from './kernel-path-rules.ts';
 import { ANY_DSCP, DSCP, markingChains, markReadingChains } from './mark-rules.ts';
-import { FACTS, LEASE_MS, MAGIC, NOTES, SELF_TEST_MAGIC_AT, SELF_TEST_START } from './messages.ts';
+import { CLEARED_TO_ALLOW_ALL, FACTS, LEASE_MS, MAGIC, NOTES, SELF_TEST_MAGIC_AT, SELF_TEST_START } from './messages.ts';
 import { counterChains, orderChains, sharedOrderChains } from './order-rules.ts';
 import {
   chain,
@@ -181,6 +181,18 @@ export function holdRules(options: HoldOptions): HoldRules {
  */
 export function firstFacts(table: string, port: number, isObserving: boolean): readonly string[] {
   return ['lease', ...(isObserving ? ['observing'] : [])].map((name) => `add element ${table} ${name}_${port} { 0 }`);
+}
+
+/**
+ * Returns the nftables commands that make the installed rules pass all gossip while their fences are down. `ruleset` is
+ * the output of `nft list ruleset`. The rules keep sending DSCP marks, which the peers' rules may still require.
+ */
+export function allowAllFacts(table: string, ruleset: string): readonly string[] {
+  const ports = [...ruleset.matchAll(/^\s*set observing_(\d+) \{/gm)].map(([, port]) => port);
+  return ports.flatMap((port) => [
+    `add element ${table} observing_${port} { 0 }`,
+    ...CLEARED_TO_ALLOW_ALL.map((fact) => `flush set ${table} ${fact}_${port}`),
+  ]);
 }
 
 export function endObserving(table: string, port: number): string {

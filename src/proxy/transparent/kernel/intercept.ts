@@ -41,6 +41,7 @@ import {
   layoutOf,
   OPEN_TABLE,
   ROUTE_METRIC,
+  renderAllowAll,
   renderRemoval,
   renderRingPortsChange,
   renderStages,
@@ -148,6 +149,18 @@ export async function leaveOnlyWatch(fences: readonly FencePorts[], place: Rules
   const state = await readHost(place, POD_LAYOUT);
   refuse('other_fence', refuseOtherTable(state.ruleset, fences));
   await run(place, 'nft', ['-f', '-'], renderWatchOnly(fences, podAddresses(state, POD_LAYOUT)));
+}
+
+/**
+ * Makes a pod's rules pass all gossip while their fences are down. Resolves to false if the pod has no rules. Rejects
+ * with a StartError.
+ */
+export async function allowAll(fences: readonly Pick<FencePorts, 'fence'>[], place: RulesPlace): Promise<boolean> {
+  const state = await readHost(place, POD_LAYOUT);
+  if (!hasOwnTable(state)) return false;
+  refuse('other_fence', refuseOtherTable(state.ruleset, fences));
+  await run(place, 'nft', ['-f', '-'], renderAllowAll(state.ruleset));
+  return true;
 }
 
 /** Returns the pod's own addresses. On a host it returns none, because a host's rules do not need them. */

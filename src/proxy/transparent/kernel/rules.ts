@@ -31,7 +31,7 @@ import { hash } from 'node:crypto';
 import type { Cidr } from '../../../core/policy/admission.ts';
 import type { HoldSettings } from '../../contract.ts';
 import { chain, section } from '../hold/rule-parts.ts';
-import { endObserving, firstFacts, type HoldRules, holdRules, NO_HOLD_RULES } from '../hold/rules.ts';
+import { allowAllFacts, endObserving, firstFacts, type HoldRules, holdRules, NO_HOLD_RULES } from '../hold/rules.ts';
 import { hostHooks } from './host-hooks.ts';
 import { COMMENT_PREFIX, interceptionChains } from './interception-rules.ts';
 import { HOST_LAYOUT, type Layout, markText, POD_LAYOUT } from './layout.ts';
@@ -251,6 +251,11 @@ export function signatureOf(options: InterceptOptions): string {
  */
 export function renderStages({ fences }: InterceptOptions): string {
   return fences.flatMap(({ port, isObserving }) => (isObserving ? [] : endObserving(`inet ${TABLE}`, port))).join('\n');
+}
+
+/** Returns an nftables file that makes the rules in `ruleset` pass all gossip while their fences are down. */
+export function renderAllowAll(ruleset: string): string {
+  return allowAllFacts(`inet ${TABLE}`, ruleset).join('\n');
 }
 
 /**
