@@ -12,7 +12,7 @@ const ENTRY = join(import.meta.dirname, '..', '..', 'dist', 'ringfence.js');
 const DOMAIN = 'k8s.example';
 const FENCE = "require('node:http').createServer((_, response) => response.end()).listen(9746, '127.0.0.1')";
 
-t.test('a pod waits for its fence for as long as Ringfence is installed', { skip }, async (t) => {
+t.test('a pod waits for its fence for as long as Ringfence is installed and on', { skip }, async (t) => {
   const lab = createLab({ name: 'await' });
   t.teardown(() => lab.close());
   const [cluster, outside, silent] = [
@@ -23,20 +23,25 @@ t.test('a pod waits for its fence for as long as Ringfence is installed', { skip
   for (const dns of [cluster, outside, silent]) t.teardown(() => dns.close());
   silent.answer(false);
   const setService = (name: string, exists: boolean): void =>
-    cluster.set(`${name}.ringfence.svc.${DOMAIN}`, exists ? ['fd00::2'] : undefined);
+    cluster.set(`${name}-await.ringfence.svc.${DOMAIN}`, exists ? ['fd00::2'] : undefined);
   cluster.set(`kubernetes.default.svc.${DOMAIN}`, ['fd00::1']);
   const startPod = (name: string, dns = cluster) => {
     const host = lab.addHost(name);
     dns.use(host, [`logs.svc.${DOMAIN}`, `svc.${DOMAIN}`, DOMAIN]);
-    const env = { RINGFENCE_AWAIT_SERVICE: `${name}.ringfence.svc` };
+    const env = { RINGFENCE_AWAIT_SERVICE: `${name}-await.ringfence.svc` };
     const wait = host.spawn(process.execPath, [ENTRY, 'await'], { env });
     return { wait, startFence: () => host.spawn(process.execPath, ['-e', FENCE]), log: () => wait.lines().join('\n') };
   };
 
-  for (const name of ['replaced', 'removed']) setService(name, true);
-  const [replaced, removed] = [startPod('replaced'), startPod('removed')];
+  for (const name of ['replaced', 'removed', 'stopped']) setService(name, true);
+  const [replaced, removed, stopped] = [startPod('replaced'), startPod('removed'), startPod('stopped')];
   const [misled, unanswered] = [startPod('misled', outside), startPod('quiet', silent)];
-  await Promise.all([replaced, removed].map(({ wait }) => wait.waitFor(/^Ringfence is installed/)));
+  await Promise.all([replaced, removed, stopped].map(({ wait }) => wait.waitFor(/^Ringfence is installed/)));
+
+  cluster.set(`stopped-off.ringfence.svc.${DOMAIN}`, ['fd00::3']);
+  t.equal(await stopped.wait.exited(), 1);
+  matches(t, stopped.log(), /stopped waiting: Ringfence is off \(the Service stopped-off.ringfence.svc exists\)/);
+
   setService('replaced', false);
   await replaced.wait.waitFor(/does not exist/);
   const mark = replaced.wait.mark();
@@ -47,9 +52,9 @@ t.test('a pod waits for its fence for as long as Ringfence is installed', { skip
   const removedMs = performance.now();
   t.equal(await removed.wait.exited(), 1);
   t.ok(performance.now() - removedMs >= ABSENT_MS - 2_000, 'the denial has outlasted every cache');
-  matches(t, removed.log(), /stopped waiting: the Service removed.ringfence.svc does not exist/);
+  matches(t, removed.log(), /stopped waiting: the Service removed-await.ringfence.svc does not exist/);
 
-  matches(t, replaced.log(), /kubectl get pods -n ringfence -o wide\n- If it is Pending/);
+  matches(t, replaced.log(), /kubectl get pods -n ringfence -o wide\n- If it is Pending.*kubectl ringfence off/s);
   for (const { log } of [misled, unanswered]) {
     matches(t, log(), /DNS does not answer/);
     lacks(t, log(), /does not exist/);

@@ -49,7 +49,7 @@ export async function awaitFences(flags: AwaitFlags, env: AwaitEnv): Promise<num
   const done = new AbortController();
   let whyGiveUp: string | undefined;
   // The lookups run beside the probes, so that a slow DNS server never delays the app.
-  if (service) void untilUninstalled(service, env, done.signal).then((why) => (whyGiveUp = why));
+  if (service) void untilOffOrUninstalled(service, env, done.signal).then((why) => (whyGiveUp = why));
   try {
     for (;;) {
       const why = await probeAdmin({ admin, path: '/startupz' });
@@ -67,17 +67,21 @@ export async function awaitFences(flags: AwaitFlags, env: AwaitEnv): Promise<num
   }
 }
 
-/** Resolves with the reason once nothing shows that Ringfence is installed, or with undefined once `signal` aborts. */
-async function untilUninstalled(service: string, env: AwaitEnv, signal: AbortSignal): Promise<string | undefined> {
+/** Resolves with the reason why no fence will come, or with undefined once `signal` aborts. */
+async function untilOffOrUninstalled(service: string, env: AwaitEnv, signal: AbortSignal): Promise<string | undefined> {
   const startMs = performance.now();
   const evidence = new InstallationEvidence(service, startMs);
+  const { offService } = evidence;
   let printed: ServicePresence | undefined;
   let hasAdvised = false;
   for (;;) {
     await sleep(LOOKUP_PAUSE_MS, undefined, { signal }).catch(() => {});
-    const presence = await env.lookUpService(service, signal);
+    const [presence, offPresence] = await Promise.all([
+      env.lookUpService(service, signal),
+      offService === undefined ? ('unknown' as const) : env.lookUpService(offService, signal),
+    ]);
     if (signal.aborted) return undefined;
-    const why = evidence.record(presence, performance.now());
+    const why = evidence.recordSwitch(offPresence) ?? evidence.record(presence, performance.now());
     if (why !== undefined) return why;
     if (presence !== printed) env.print(evidence.describe(presence));
     printed = presence;
@@ -95,5 +99,6 @@ function adviceFor(service: string): readonly string[] {
     "- If there is none, make the chart's nodeSelector, affinity and tolerations cover the node.",
     '- Otherwise, check its events and its log.',
     'To start the app on another node, cordon this node and delete the pod.',
+    'In an emergency, turn off filtering in all rings and start all waiting apps: kubectl ringfence off',
   ];
 }

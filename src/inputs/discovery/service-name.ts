@@ -8,8 +8,8 @@ export type ServicePresence = 'present' | 'absent' | 'unknown';
 
 /** Every cluster has this Service. A DNS server that denies it is not the cluster's, or has not loaded the Services. */
 const API_SERVICE = 'kubernetes.default.svc';
-/** No cluster has this Service. A DNS server that resolves it has a wildcard record, so its answers prove nothing. */
-const UNUSED_SERVICE = 'no-such-service.ringfence-wildcard-check.svc';
+/** No namespace has this Service. A DNS server that resolves it has a wildcard record, so its answers prove nothing. */
+const UNUSED_NAME = 'ringfence-wildcard-check';
 
 const DEFAULT_DOMAIN = 'cluster.local';
 const QUERY_TIMEOUT_MS = 2_000;
@@ -43,11 +43,12 @@ export async function lookUpServiceAt(
   name: string,
   signal: AbortSignal,
 ): Promise<ServicePresence> {
+  const unusedService = name.replace(/^[^.]+/, UNUSED_NAME);
   for (const server of servers) {
     for (const domain of domains) {
       const query = (service: string): Promise<ServicePresence> => queryAddress(server, `${service}.${domain}`, signal);
       const answer = await query(name);
-      if (answer === 'present' && (await query(UNUSED_SERVICE)) === 'absent') return 'present';
+      if (answer === 'present' && (await query(unusedService)) === 'absent') return 'present';
       if (answer === 'absent' && (await query(API_SERVICE)) === 'present') return 'absent';
     }
   }

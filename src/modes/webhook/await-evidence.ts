@@ -1,6 +1,7 @@
-/** Decides when a waiting pod has no evidence left that Ringfence is installed. No I/O. */
+/** Decides when a waiting pod has evidence that Ringfence is off, or none left that it is installed. No I/O. */
 
 import type { ServicePresence } from '../../inputs/discovery/service-name.ts';
+import { type InstallationName, offServiceNameOf } from '../../inputs/kubernetes/off-switch.ts';
 
 /**
  * How long DNS must deny the Service. CoreDNS caches a denial for up to 30 s, so a shorter one may be left from before
@@ -10,15 +11,36 @@ export const ABSENT_MS = 32_000;
 /** How long a pod waits without any answer from the cluster's DNS. */
 export const NO_ANSWER_MS = 600_000;
 
+/** The chart's Service is NAME-await.NAMESPACE.svc. Returns undefined for any other Service. */
+export function installationOf(awaitService: string | undefined): InstallationName | undefined {
+  const [, release, namespace] = /^([^.]+)-await\.([^.]+)\.svc$/.exec(awaitService ?? '') ?? [];
+  return release && namespace ? { release, namespace } : undefined;
+}
+
 export class InstallationEvidence {
+  /** The Service that turns the installation off, as NAME.NAMESPACE.svc. */
+  readonly offService: string | undefined;
   readonly #service: string;
+  #wasOff = false;
   /** When the Service was last seen, or else when the wait began. */
   #presentMs: number;
   #firstAbsentMs: number | undefined;
 
   constructor(service: string, nowMs: number) {
+    const installation = installationOf(service);
+    this.offService = installation && `${offServiceNameOf(installation.release)}.${installation.namespace}.svc`;
     this.#service = service;
     this.#presentMs = nowMs;
+  }
+
+  /**
+   * Records the result of a lookup of `offService`. Returns why the wait must end, or undefined if it goes on. The end
+   * cannot be undone, so it takes two answers in a row.
+   */
+  recordSwitch(presence: ServicePresence): string | undefined {
+    const isConfirmed = this.#wasOff && presence === 'present';
+    this.#wasOff = presence === 'present';
+    return isConfirmed ? `Ringfence is off (the Service ${this.offService} exists)` : undefined;
   }
 
   /** Records the result of a lookup. Returns why the wait must end, or undefined if it goes on. */

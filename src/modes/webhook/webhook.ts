@@ -6,10 +6,12 @@ import type { Log } from '../../control/telemetry/log/log.ts';
 import { notAfter } from '../../inputs/config/secrets/certificates.ts';
 import type { KubernetesApi } from '../../inputs/kubernetes/api.ts';
 import { createLimitRangeWatch } from '../../inputs/kubernetes/limit-range.ts';
+import { createOffWatch, type OffWatch } from '../../inputs/kubernetes/off-switch.ts';
 import type { Endpoint } from '../../proxy/contract.ts';
 import { type AdminResponse, json, text } from '../../report/admin/http.ts';
 import type { MetricsPage } from '../../report/metrics/metrics-page.ts';
 import { createProblemLogger } from '../gateway/cluster-watch.ts';
+import { installationOf } from './await-evidence.ts';
 import { type AwaitContext, type AwaitPolicy, awaitGatewayPatch } from './await-gateway.ts';
 import { decideInjection, hasOptedIn, type Policy } from './decide.ts';
 import { createGossipRingLookup, type GossipRingLookup } from './gossip-rings.ts';
@@ -40,7 +42,7 @@ export async function startWebhook(options: WebhookOptions): Promise<Webhook> {
     clock: SYSTEM_CLOCK,
     onProblem: createProblemLogger(log, 'namespaces'),
   });
-  const { gateway } = options.policy();
+  const { gateway, awaitService } = options.policy();
   const gossipRings =
     gateway &&
     createGossipRingLookup(gateway.namespaces, {
@@ -56,7 +58,19 @@ export async function startWebhook(options: WebhookOptions): Promise<Webhook> {
       onChange() {},
       onProblem: createProblemLogger(log, 'LimitRanges'),
     });
+  const installation = installationOf(awaitService);
+  const offWatch =
+    installation &&
+    createOffWatch(installation, {
+      api,
+      clock: SYSTEM_CLOCK,
+      onChange() {},
+      onProblem: createProblemLogger(log, 'the off switch'),
+    });
+  // Without the RBAC permission, the watch would never see the Service's deletion.
+  const isOff = (): boolean => offWatch?.isOff() === true && !offWatch.isForbidden();
   const awaitRoute = (mode: AwaitContext['mode']) => async (body: string) => {
+    if (isOff()) return review(body, async () => ({ outcome: 'ignored' }));
     // The leader's probe gets this error too, and reports it.
     if (!namespaces.synced() && namespaces.problem() !== undefined)
       throw new HttpError(503, `the webhook cannot list namespaces: ${namespaces.problem()}`);
@@ -89,13 +103,14 @@ export async function startWebhook(options: WebhookOptions): Promise<Webhook> {
   });
   let isDraining = false;
   const routes = adminRoutes(createWebhookMetrics(state), () =>
-    isDraining ? 'stopping' : (whyNotSynced(namespaces) ?? certificates.whyNotReady()),
+    isDraining ? 'stopping' : (whyNotSynced(namespaces) ?? whySwitchUnknown(offWatch) ?? certificates.whyNotReady()),
   );
   const admin = await startListener({ name: 'the admin API', address: options.adminAddress, routes });
   certificates.start();
   namespaces.start();
   gossipRings?.start();
   limitRangeWatch?.start();
+  offWatch?.start();
   return {
     address: reviews.address,
     adminAddress: admin.address,
@@ -109,6 +124,7 @@ export async function startWebhook(options: WebhookOptions): Promise<Webhook> {
       namespaces.stop();
       gossipRings?.stop();
       limitRangeWatch?.stop();
+      offWatch?.stop();
     },
   };
 }
@@ -119,6 +135,12 @@ export async function startWebhook(options: WebhookOptions): Promise<Webhook> {
  */
 function whyNotSynced({ synced, problem }: NamespaceLookup): string | undefined {
   return synced() ? undefined : (problem() ?? 'the namespaces have not been listed yet');
+}
+
+/** A new replica must not make pods wait while Ringfence is off. One that cannot read the switch serves without it. */
+function whySwitchUnknown(offWatch: OffWatch | undefined): string | undefined {
+  const isListing = offWatch !== undefined && !offWatch.synced() && offWatch.problem() === undefined;
+  return isListing ? 'the off switch has not been read yet' : undefined;
 }
 
 function adminRoutes(metrics: MetricsPage, whyNotReady: () => string | undefined): Routes {

@@ -30,6 +30,8 @@ t.test('other answers are no evidence', async (t) => {
   t.equal(await lookUp(t, [() => 'NXDOMAIN']), 'unknown', "the node's resolver, or a server without the Services");
   t.equal(await lookUp(t, [() => 'SERVFAIL']), 'unknown', 'CoreDNS is starting');
   t.equal(await lookUp(t, [() => '192.0.2.1']), 'unknown', 'a wildcard');
+  const inNamespace: ClusterZone = (name) => (name.includes('.ringfence.svc.') ? '192.0.2.1' : 'NXDOMAIN');
+  t.equal(await lookUp(t, [inNamespace]), 'unknown', "a wildcard for the Service's namespace");
   const failingOnce: ClusterZone = (name) => (name.startsWith(API) ? '10.96.0.1' : 'SERVFAIL');
   t.equal(await lookUp(t, [failingOnce]), 'unknown', 'only the other name is cached');
 });

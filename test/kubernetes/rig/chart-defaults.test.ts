@@ -64,7 +64,7 @@ t.test('explicit values keep their meaning', { skip }, async (t) => {
 
 t.test('without the wait, the default stage is accept', { skip }, async (t) => {
   t.strictSame(installed({}, '--kube-version=1.27.0'), WITHOUT_WAIT);
-  t.strictSame(installed({ webhook: { enabled: true, awaitGateway: false } }), WITHOUT_WAIT);
+  t.strictSame(installed({ webhook: { enabled: true, awaitGateway: false } }), { ...WITHOUT_WAIT, service: SERVICE });
   for (const values of [{ rbac: { create: false } }, { serviceAccount: { create: false } }]) {
     t.strictSame(installed(values), WITHOUT_WAIT);
     matches(t, notesOf(values), /DEFAULT STAGE IS accept.*do not wait.*DO NOT WAIT.*RBAC permissions of its own/s);

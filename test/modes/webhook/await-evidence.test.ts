@@ -28,3 +28,12 @@ t.test('so do ten minutes without evidence', async (t) => {
   t.equal(endOf(['unknown', 500], ['present', 1], ['unknown', 1_000]), 1_100);
   t.equal(endOf(['absent', 1], ['unknown', 1_000]), 600, 'one denial is not enough');
 });
+
+t.test('the off switch ends the wait once two lookups in a row have found it', async (t) => {
+  const evidence = new InstallationEvidence('my-await-await.ops.svc', 0);
+  t.equal(evidence.offService, 'my-await-off.ops.svc');
+  for (const presence of ['absent', 'present', 'unknown', 'present', 'absent', 'present'] as const)
+    t.equal(evidence.recordSwitch(presence), undefined);
+  t.equal(evidence.recordSwitch('present'), 'Ringfence is off (the Service my-await-off.ops.svc exists)');
+  t.equal(new InstallationEvidence('a.b.svc', 0).offService, undefined, "the Service is not the chart's");
+});

@@ -1,5 +1,5 @@
 /** The webhook's listeners on loopback, with a mock API server. process.system.test.ts tests signals and floods. */
-import { once } from 'node:events';
+import { EventEmitter, once } from 'node:events';
 import type { IncomingMessage } from 'node:http';
 import { type RequestOptions, request } from 'node:https';
 import { connect } from 'node:net';
@@ -7,6 +7,7 @@ import { text } from 'node:stream/consumers';
 import t, { type Test } from 'tap';
 import { parseConfig } from '../../../src/inputs/config/load.ts';
 import type { KubernetesApi } from '../../../src/inputs/kubernetes/api.ts';
+import { ApiError } from '../../../src/inputs/kubernetes/api-error.ts';
 import { openCertificateFiles } from '../../../src/modes/webhook/certificate-files.ts';
 import type { Policy } from '../../../src/modes/webhook/decide.ts';
 import { REVIEW_MAX_BYTES } from '../../../src/modes/webhook/server.ts';
@@ -18,9 +19,11 @@ import { until } from '../../proxy/sockets.ts';
 import { INJECT, member, reviewOf } from './pods.ts';
 
 const LOOPBACK = { address: '127.0.0.1', port: 0 };
+const SERVICES = '/api/v1/namespaces/ops/services';
+const SILENT = { [Symbol.asyncIterator]: () => ({ next: () => new Promise<never>(() => {}) }) };
 const PATCHED = { status: 200, response: { uid: 'review-1', allowed: true, patchType: 'JSONPatch' } };
 
-async function start(t: Test, gateway?: Policy['gateway']) {
+async function start(t: Test, gateway?: Policy['gateway'], services?: KubernetesApi) {
   const authority = createAuthority(t.testdir(), 'ca');
   const namespace = { uid: 'u', name: 'traces', labels: {}, annotations: {} };
   let listNamespaces = (): void => {};
@@ -28,21 +31,32 @@ async function start(t: Test, gateway?: Policy['gateway']) {
     listNamespaces = resolve;
   });
   const api: KubernetesApi = {
-    async get(_path, { fieldSelector = '' }, take) {
+    async get(path, query, take) {
+      if (services !== undefined && path === SERVICES) return services.get(path, query, take);
+      const { fieldSelector = '' } = query;
       if (fieldSelector === '') await mayList;
       if (!fieldSelector.includes('missing')) take({ metadata: namespace });
       return { metadata: { resourceVersion: '1' }, items: [] };
     },
-    watch: async () => ({ [Symbol.asyncIterator]: () => ({ next: () => new Promise<never>(() => {}) }) }),
+    watch: async (path, ...rest) =>
+      services !== undefined && path === SERVICES ? services.watch(path, ...rest) : SILENT,
   };
   const lines: string[] = [];
   const log = recordingLog(lines);
   const { certFile, keyFile } = authority.issue('served', ['127.0.0.1']);
+  const awaitService = services && 'fence-await.ops.svc';
   const webhook = await startWebhook({
     certificates: await openCertificateFiles(certFile, keyFile, log),
     listen: LOOPBACK,
     adminAddress: LOOPBACK,
-    policy: () => ({ image: 'ringfence:1', unfit: 'skip', gateway, awaitTimeout: '10m', imagePullSecrets: [] }),
+    policy: () => ({
+      image: 'ringfence:1',
+      unfit: 'skip',
+      gateway,
+      awaitService,
+      awaitTimeout: '10m',
+      imagePullSecrets: [],
+    }),
     api,
     log,
   });
@@ -120,6 +134,44 @@ t.test('with auto, a member of a ring at observe gets nothing', async (t) => {
   const path = '/await-gateway/auto';
   t.strictSame((await post(reviewOf(member()), { path })).response, { uid: 'review-1', allowed: true });
   matches(t, await post(reviewOf(member({ 'ringfence.dev/stage': 'accept' })), { path }), PATCHED);
+});
+
+t.test('while Ringfence is off, no pod waits, but sidecars are injected', async (t) => {
+  const object = { metadata: { name: 'fence-off', uid: 'off' } };
+  const steps = new EventEmitter();
+  const { listNamespaces, post, admin } = await start(t, parseConfig('gateway: {}', 'g.yaml', {}).gateway, {
+    async get(_path, _query, take) {
+      await once(steps, 'list');
+      take(object);
+      return { metadata: { resourceVersion: '1' }, items: [] };
+    },
+    watch: async () => ({
+      async *[Symbol.asyncIterator]() {
+        await once(steps, 'delete');
+        yield { type: 'DELETED', object } as const;
+        yield* SILENT;
+      },
+    }),
+  });
+  listNamespaces();
+  t.equal(await admin('/readyz'), '503 the off switch has not been read yet\n');
+  steps.emit('list');
+  t.equal(await admin('/readyz'), '200 ok\n');
+  const review = reviewOf(member({ 'ringfence.dev/stage': 'accept' }));
+  for (const path of ['/await-gateway', '/await-gateway/auto'])
+    t.strictSame((await post(review, { path })).response, { uid: 'review-1', allowed: true });
+  matches(t, await post(reviewOf(member({ [INJECT]: 'enabled' }))), PATCHED);
+  steps.emit('delete');
+  matches(t, await post(review, { path: '/await-gateway' }), PATCHED);
+});
+
+t.test('a webhook that may not read the off switch is ready, and makes pods wait', async (t) => {
+  const forbid = () => Promise.reject(new ApiError('forbidden', { status: 403 }));
+  const { gateway } = parseConfig('gateway: {}', 'g.yaml', {});
+  const { listNamespaces, post, admin } = await start(t, gateway, { get: forbid, watch: forbid });
+  listNamespaces();
+  t.equal(await admin('/readyz'), '200 ok\n');
+  matches(t, await post(reviewOf(member()), { path: '/await-gateway' }), PATCHED);
 });
 
 t.test('a request that cannot be decided gets an error status, and is counted', async (t) => {

@@ -94,7 +94,8 @@ spec:
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
             # The image of the containers that the webhook adds to pods.
             - { name: RINGFENCE_IMAGE, value: {{ include "ringfence.image" . | quote }} }
-            {{- if ne $awaitGateway "false" }}
+            {{- if $hasGateway }}
+            # The webhook also derives the name of the off switch from this.
             - { name: RINGFENCE_AWAIT_SERVICE, value: "{{ include "ringfence.name" . }}-await.{{ .Release.Namespace }}.svc" }
             {{- end }}
             {{- with $awaitTimeout }}

@@ -54,16 +54,25 @@ subjects:
   - kind: ServiceAccount
     name: {{ include "ringfence.webhook.service-account" . }}
     namespace: {{ .Release.Namespace | quote }}
-{{- if not .Values.webhook.certManager.enabled }}
+{{- if or (include "ringfence.has-gateway" .) (not .Values.webhook.certManager.enabled) }}
 ---
-# The replicas remove the certificates of deleted pods from the caBundle.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata: {{- include "ringfence.webhook.metadata" . | nindent 2 }}
 rules:
+  {{- if include "ringfence.has-gateway" . }}
+  # While this Service exists, Ringfence is off, and new pods do not wait.
+  - apiGroups: [""]
+    resources: [services]
+    resourceNames: [{{ include "ringfence.name" . }}-off]
+    verbs: [list, watch]
+  {{- end }}
+  {{- if not .Values.webhook.certManager.enabled }}
+  # The replicas remove the certificates of deleted pods from the caBundle.
   - apiGroups: [""]
     resources: [pods]
     verbs: [list]
+  {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
