@@ -66,6 +66,7 @@ export function renderCrd(): string {
             column('Stage', 'string', '.status.stage'),
             column('Foreign', 'integer', '.status.foreign'),
             column('Verdict', 'string', '.status.verdict'),
+            column('Confirmed', 'date', '.status.confirmedAt'),
             column('Age', 'date', '.metadata.creationTimestamp'),
             column('Goal', 'string', '.status.goal', 1),
             column('Source', 'string', '.status.goalSource', 1),

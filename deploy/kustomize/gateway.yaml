@@ -106,6 +106,9 @@ spec:
         - name: Verdict
           type: string
           jsonPath: .status.verdict
+        - name: Confirmed
+          type: date
+          jsonPath: .status.confirmedAt
         - name: Age
           type: date
           jsonPath: .metadata.creationTimestamp
@@ -239,6 +242,9 @@ spec:
                 installation:
                   type: string
                   description: The UID of the gateways' Lease. Gateways ignore stage changes from another installation.
+                confirmedAt:
+                  type: string
+                  description: When this status was last confirmed. The leader renews it every 5 minutes, so an older status is stale. The verdicts Off and Uninstalled are not renewed.
                 conditions:
                   type: array
                   description: Ready, Isolated, Reconciling and Stalled.
@@ -855,7 +861,6 @@ rules:
     resourceNames: [ "ringfence" ]
     verbs: [ list, watch, patch ]
 ---
-# The replicas remove the certificates of deleted pods from the caBundle.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -866,6 +871,12 @@ metadata:
     app.kubernetes.io/name: ringfence-webhook
     app.kubernetes.io/version: 0.5.0
 rules:
+  # While this Service exists, Ringfence is off, and new pods do not wait.
+  - apiGroups: [ "" ]
+    resources: [ services ]
+    resourceNames: [ ringfence-off ]
+    verbs: [ list, watch ]
+  # The replicas remove the certificates of deleted pods from the caBundle.
   - apiGroups: [ "" ]
     resources: [ pods ]
     verbs: [ list ]
@@ -1176,6 +1187,7 @@ spec:
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
             # The image of the containers that the webhook adds to pods.
             - { name: RINGFENCE_IMAGE, valueFrom: { fieldRef: { fieldPath: "metadata.annotations['ringfence.dev/image']" } } }
+            # The webhook also derives the name of the off switch from this.
             - { name: RINGFENCE_AWAIT_SERVICE, value: "ringfence-await.$(POD_NAMESPACE).svc" }
           ports:
             - { name: https, containerPort: 9443 }

@@ -40,6 +40,9 @@ spec:
         - name: Verdict
           type: string
           jsonPath: .status.verdict
+        - name: Confirmed
+          type: date
+          jsonPath: .status.confirmedAt
         - name: Age
           type: date
           jsonPath: .metadata.creationTimestamp
@@ -173,6 +176,9 @@ spec:
                 installation:
                   type: string
                   description: The UID of the gateways' Lease. Gateways ignore stage changes from another installation.
+                confirmedAt:
+                  type: string
+                  description: When this status was last confirmed. The leader renews it every 5 minutes, so an older status is stale. The verdicts Off and Uninstalled are not renewed.
                 conditions:
                   type: array
                   description: Ready, Isolated, Reconciling and Stalled.

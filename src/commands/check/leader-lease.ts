@@ -1,6 +1,6 @@
 /**
- * Finds out from the leader's Lease whether the GossipRings are current. The leader writes a status only when it
- * changes, so a GossipRing does not show its own age.
+ * Finds out from the leader's Lease whether the GossipRings are current. The Lease expires within seconds, whereas
+ * a GossipRing's `confirmedAt` is renewed only every few minutes.
  */
 import type { Clock } from '../../base/process/clock.ts';
 import { LEADER_LEASE_MS, PROBLEM_ANNOTATION, RENEW_MS } from '../../inputs/kubernetes/election.ts';

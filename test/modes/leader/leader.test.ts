@@ -7,6 +7,7 @@ import { ApiError } from '../../../src/inputs/kubernetes/api-error.ts';
 import { type RingObject, readRingObject } from '../../../src/inputs/kubernetes/gossip-ring.ts';
 import type { Pod } from '../../../src/inputs/kubernetes/pod.ts';
 import { planPod } from '../../../src/modes/gateway/plan.ts';
+import { CONFIRM_PERIOD_MS, periodOf } from '../../../src/modes/leader/confirmation.ts';
 import { Leader } from '../../../src/modes/leader/leader.ts';
 import type { NodeReport, ReportedFence, ReportRequest } from '../../../src/modes/leader/messages.ts';
 import { digestOf, readStatus } from '../../../src/modes/leader/status.ts';
@@ -32,6 +33,8 @@ function lead(change: Partial<Pod> = {}) {
     report: { node: 'n1', rings: [reportedRing([fence])], waiting: [] } as NodeReport | string,
     /** Fails each write of a status. */
     error: undefined as Error | undefined,
+    /** Whether the CRD is of a release without `confirmedAt`. */
+    isCrdOld: false,
     writes: [] as string[],
     rosters: [] as ReportRequest['rosters'][],
     lines: [] as string[],
@@ -44,6 +47,7 @@ function lead(change: Partial<Pod> = {}) {
     if (method === 'PUT' && cluster.error !== undefined) throw cluster.error;
     const metadata = { uid: 'u', namespace: 'default', name: 'tempo', generation: 1 };
     const stored = { spec: cluster.object?.spec, ...JSON.parse(JSON.stringify(body)), metadata };
+    if (cluster.isCrdOld) delete stored.status?.confirmedAt;
     cluster.object = readRingObject(stored);
     return stored;
   };
@@ -86,6 +90,42 @@ t.test('a ring gets a GossipRing, which is written again only if something chang
   cluster.report = 'connection refused';
   matches(t, await writesDuring(5 * ROUND_MS), including('PUT status'));
   t.equal(status()?.silentNodes?.length, 1);
+});
+
+t.test(
+  'an unchanged status is confirmed once per period, without an Event, even if the CRD prunes the time',
+  async (t) => {
+    for (const isCrdOld of [false, true]) {
+      const { clock, cluster, writesDuring, status } = lead();
+      cluster.isCrdOld = isCrdOld;
+      await writesDuring(2 * ROUND_MS);
+      const first = status();
+      t.strictSame(await writesDuring(2 * CONFIRM_PERIOD_MS), ['PUT status', 'PUT status']);
+      t.strictSame({ ...status(), confirmedAt: '' }, { ...first, confirmedAt: '' });
+      t.equal(clock.wallNow() - Date.parse(status()?.confirmedAt ?? '') <= CONFIRM_PERIOD_MS, !isCrdOld);
+    }
+  },
+);
+
+t.test('a status is not confirmed with a stale list of pods, or with a report from an earlier round', async (t) => {
+  const { clock, cluster, writesDuring, status } = lead();
+  await writesDuring(2 * ROUND_MS);
+  const confirmedAt = status()?.confirmedAt;
+  while (periodOf('u', clock.wallNow() + 1_000) === periodOf('u', clock.wallNow())) await clock.pass(1_000);
+  cluster.report = 'connection refused';
+  await writesDuring(1.5 * ROUND_MS);
+  t.equal(status()?.confirmedAt, confirmedAt);
+  await writesDuring(3 * ROUND_MS);
+  t.equal(status()?.silentNodes?.length, 1);
+  t.not(status()?.confirmedAt, confirmedAt, 'that the node is unresponsive is a current fact');
+  cluster.arePodsKnown = false;
+  t.strictSame(await writesDuring(2 * CONFIRM_PERIOD_MS), []);
+});
+
+t.test('the renewals of many rings are spread over the period', async (t) => {
+  const uids = Array.from({ length: 300 }, (_, i) => `uid-${i}`);
+  for (let atMs = 0; atMs < CONFIRM_PERIOD_MS; atMs += ROUND_MS)
+    t.ok(uids.filter((uid) => periodOf(uid, atMs) !== periodOf(uid, atMs + ROUND_MS)).length < 15);
 });
 
 t.test('each node is told which fences the ring has, and a silent node has none', async (t) => {

@@ -10,7 +10,7 @@ const LEFT_OUT = '...';
 const MASKS = {
   ADDRESS: /\b\d+\.\d+\.\d+\.\d+\b/g,
   TIME: /\d{4}-\d\d-\d\d[T ][\d:.]+(Z| UTC)/g,
-  AGE: /\b(\d+m\d+s|\d+[ms])$/gm,
+  AGE: /\b(\d+m)?\d+[ms](?=( +(\d+m)?\d+[ms])?$)/gm,
   MEMBER: /\b[0-9A-Z]{26}\b/g,
   SILENCE: /\b[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}\b/g,
   LABEL_SUFFIX: /-[0-9a-f]{8}(?=")/g,

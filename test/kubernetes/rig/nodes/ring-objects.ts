@@ -33,8 +33,8 @@ export async function waitFor(cluster: Cluster, ring: Ring, what: string, timeou
   });
 }
 
-/** The rows of `kubectl get gossiprings -A`, without their age. */
+/** The rows of `kubectl get gossiprings -A`, without the two ages, CONFIRMED and AGE. */
 export async function table(cluster: Cluster): Promise<readonly string[]> {
   const text = await cluster.run('kubectl', 'get', 'gossiprings', '-A');
-  return text.split('\n').flatMap((line) => (line === '' ? [] : line.split(/ +/).slice(0, -1).join(' ')));
+  return text.split('\n').flatMap((line) => (line === '' ? [] : line.split(/ +/).slice(0, -2).join(' ')));
 }
