@@ -844,6 +844,10 @@ rules:
   - apiGroups: [ coordination.k8s.io ]
     resources: [ leases ]
     verbs: [ create ]
+  # A gateway removes its nftables rules when it sees that its DaemonSet is deleted.
+  - apiGroups: [ apps ]
+    resources: [ daemonsets ]
+    verbs: [ list, watch ]
 ---
 # The gateways watch this one Secret, so that all of them switch to a new token at the same time.
 apiVersion: rbac.authorization.k8s.io/v1

@@ -79,6 +79,8 @@ export interface StateFile {
    * Never rejects.
    */
   saveRing(fence: string, label: Uint8Array, ring: RingMemory): Promise<void>;
+  /** Removes every fence's entry, because the rings now run without fences. Never rejects. */
+  clear(): Promise<void>;
   /** Deletes the file and stops writing it. Never rejects. */
   discard(): Promise<void>;
   /** Returns the current problem with the file, in one line. */
@@ -169,6 +171,10 @@ export async function openStateFile(options: StateFileOptions): Promise<StateFil
       const before = entryOf(kept, fence, label);
       if (before === undefined) return Promise.resolve();
       kept.set(fence, { ...before, ring: shifted(ring, wallAheadMs(clock)) });
+      return write();
+    },
+    clear() {
+      kept.clear();
       return write();
     },
     async discard() {

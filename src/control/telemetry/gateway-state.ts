@@ -30,6 +30,8 @@ export interface GatewayState {
   apiServer(): ApiServerState;
   /** Whether the gateway has removed its nftables rules for good, as during an uninstall. */
   isRetired(): boolean;
+  /** Whether `kubectl ringfence off` is in effect. The fences stop some seconds after this becomes true. */
+  isOff(): boolean;
   cluster(): ClusterState;
   /**
    * When the leader last requested this gateway's report, or 0 if never. Undefined if the gateway was not installed by

@@ -12,6 +12,9 @@ export interface InstallationName {
   readonly release: string;
 }
 
+/** Why an installation has no fences. It is also the verdict of its GossipRings. */
+export type OffReason = 'Off' | 'Uninstalled';
+
 export function offServiceNameOf(release: string): string {
   return `${release}-off`;
 }
@@ -21,8 +24,8 @@ export function servicesPathOf({ namespace }: InstallationName): string {
 }
 
 /**
- * Returns the Service's manifest. It lacks the label `app.kubernetes.io/instance`, because Argo CD would prune an object
- * that has it. It needs a cluster IP, because a headless Service without endpoints has no DNS record.
+ * Returns the Service's manifest. It lacks the label `app.kubernetes.io/instance`, because Argo CD would prune an
+ * object that has it. It needs a cluster IP, because a headless Service without endpoints has no DNS record.
  */
 export function offServiceOf({ release }: InstallationName): object {
   const annotations = { 'kubernetes.io/description': 'Ringfence is off. To undo that, run: kubectl ringfence on' };

@@ -33,6 +33,7 @@ import { queryPredecessors } from '../gateway/predecessors.ts';
 import { createReadinessProbe } from '../gateway/readiness.ts';
 import { createUnselectedPodLookup } from '../gateway/unselected-pods.ts';
 import { createGatewayView } from '../gateway/view.ts';
+import { WindDown } from '../gateway/wind-down.ts';
 import { createGatewayClient } from '../leader/collect-reports.ts';
 import { Coordination } from '../leader/coordination.ts';
 import type { FollowerOptions } from '../leader/follower.ts';
@@ -54,7 +55,7 @@ const NOT_INSTALLED = 'this gateway was not installed by the Helm chart';
 const WRONG_NETNS_DIR =
   "no pod on this node can be fenced, because the container runtime keeps network namespaces in another directory: set the chart's netnsDir to that directory (docs/install/platforms.md)";
 const RULES_REMAIN_NOTICE =
-  'leaving the nftables rules in the pods for the next gateway. If no gateway starts, the rules block new members of rings at accept or higher, until you run `ringfence gateway --remove` on this node (docs/operate/remove.md#rules-that-are-left-behind)';
+  'leaving the nftables rules in the pods for the next gateway. If no gateway starts, the rules block new members of rings at accept or higher, until you run `kubectl ringfence off` (docs/operate/remove.md#rules-that-are-left-behind)';
 
 export interface AssemblyOptions {
   readonly config: Config;
@@ -68,7 +69,8 @@ export interface AssemblyOptions {
 
 export interface RunningGateway {
   /**
-   * Releases the leader-election Lease and closes all fences. The nftables rules stay in place for the next gateway.
+   * Releases the leader-election Lease and closes all fences. Unless Ringfence is being uninstalled, the nftables rules
+   * stay in place for the next gateway.
    */
   stop(): Promise<void>;
 }
@@ -132,6 +134,27 @@ export class GatewayAssembly {
       this.#settings = next;
       refresh();
     });
+    const retire = async (): Promise<readonly string[]> => {
+      const [removalErrors] = await Promise.all([gateway.retire(), coordination?.stop()]);
+      // The gateway has removed its fences, so the rings now gossip without them. Delete the stored stages, so that a
+      // later installation does not start at those stages.
+      await Promise.all([stateFile?.discard(), cluster.discardFile()]);
+      return removalErrors;
+    };
+    const windDown: WindDown | undefined =
+      installation &&
+      new WindDown({
+        api,
+        clock,
+        log,
+        installation,
+        fences: () => rings.fences,
+        onChange() {
+          if (windDown?.areFencesOff()) void stateFile?.clear();
+          cluster.notifyChanged();
+        },
+        retire,
+      });
     const coordination =
       installation &&
       new Coordination({
@@ -150,6 +173,7 @@ export class GatewayAssembly {
         notForwarding: (fence) => readiness.notForwarding(fence),
         localPods: () => gateway.pods(),
         members: () => (cluster.isCurrent() && podIndex.hasSynced() ? gateway.members() : undefined),
+        offReason: () => windDown?.reason(),
         onSettings: () => cluster.notifyChanged(),
       });
     this.#coordination = coordination;
@@ -168,6 +192,7 @@ export class GatewayAssembly {
       appNamings,
       installation,
       gossipRings: coordination,
+      isOff: windDown && (() => windDown.areFencesOff()),
       local: { node: nodeName, podRecords, namespaces, hasFences },
       history: podIndex.history,
       file: config.stateFile === undefined ? undefined : `${config.stateFile}.pods`,
@@ -246,19 +271,13 @@ export class GatewayAssembly {
       whyUnconfined: node.whyUnconfined,
       gateway,
       podIndex,
+      isOff: () => windDown?.reason() === 'Off' || gateway.isOff(),
       unselectedAt: createUnselectedPodLookup(api, settings, clock),
       watches: cluster.watches,
       cluster: () => coordination?.cluster() ?? { why: NOT_INSTALLED, isStandalone: true },
       leaderContactMs: () => coordination?.follower.lastRequestMs(),
     });
     const state = processState(rings, readiness, { config: reload.last, stateFile: stateFile?.problem }, view);
-    const retire = async () => {
-      const [removalErrors] = await Promise.all([gateway.retire(), coordination?.stop()]);
-      // The gateway has removed its fences, so the rings now gossip without them. Delete the stored stages, so that a
-      // later installation does not start at those stages.
-      await Promise.all([stateFile?.discard(), cluster.discardFile()]);
-      return removalErrors;
-    };
     const gatewayNotReady = createReadinessProbe({
       clock,
       log,
@@ -290,12 +309,13 @@ export class GatewayAssembly {
       { ...state, metrics, isScraped, gatewayNotReady, retire, report: coordination?.handleReportRequest },
       { ...config.admin, writeToken: token },
     );
-    for (const part of [token, reload, namespaces, cluster, coordination, gateway, releaser]) part?.start();
+    for (const part of [token, reload, namespaces, windDown, cluster, coordination, gateway, releaser]) part?.start();
     readiness.start(clock);
     const stopLog = logFindings(state, log, clock);
     log.info({ admin: formatEndpoint(admin.address) }, `admin API on http://${formatEndpoint(admin.address)}`);
     return {
       async stop() {
+        await windDown?.stop();
         for (const part of [token, reload, namespaces, addresses]) part.stop();
         stopLog();
         readiness.stop('stopping');

@@ -71,6 +71,8 @@ interface ClusterWatchOptions {
    */
   readonly installation?: { readonly namespace: string; readonly release: string } | undefined;
   readonly gossipRings?: GossipRingView | undefined;
+  /** Returns whether no pod should have a fence, because Ringfence is off. Undefined while that is unknown. */
+  readonly isOff?: (() => boolean | undefined) | undefined;
   readonly local: LocalKnowledge;
   /** Called when the result of `snapshot` may have changed. */
   onChange(): void;
@@ -167,9 +169,11 @@ export async function createClusterWatch(options: ClusterWatchOptions): Promise<
     if (!discoveredPods.synced()) return hasSynced ? pods.pods() : undefined;
     return [...new Map([...discoveredPods.pods(), ...pods.pods()].map((pod) => [pod.uid, pod])).values()];
   };
+  /** A fence could cut its member off if it started without its ring's settings, or while Ringfence is off. */
+  const isListingSettings = (): boolean =>
+    gossipRings?.isListing() === true || (options.isOff !== undefined && options.isOff() === undefined);
   const fromApiServer = (): ClusterSnapshot | undefined => {
-    // Wait for the GossipRings too, because a fence that starts without its ring's settings could cut its member off.
-    if (!pods.synced() || !namespaces.synced() || (!hasTimedOut && gossipRings?.isListing() === true)) return undefined;
+    if (!pods.synced() || !namespaces.synced() || (!hasTimedOut && isListingSettings())) return undefined;
     appNamings.setFromGossipRings(gossipRings?.appRecords() ?? []);
     const watched = watchedPods();
     const all = watched && departed.addTo(watched);
@@ -196,6 +200,7 @@ export async function createClusterWatch(options: ClusterWatchOptions): Promise<
       ...(ringNames && { ringNames }),
       ringsWithOutsideMembers,
       ...(otherGateways && { otherGateways }),
+      ...((options.isOff?.() ?? podFile?.atStart?.isOff) && { isOff: true }),
     };
   };
   const podFile: PodFile | undefined =
@@ -226,7 +231,7 @@ export async function createClusterWatch(options: ClusterWatchOptions): Promise<
   const fallBackToPodFile = () => {
     fromPodFile = podFile?.atStart;
     hasTimedOut = true;
-    if (gossipRings?.isListing() === true || (gateways && gateways.known() === undefined)) options.onChange();
+    if (isListingSettings() || (gateways && gateways.known() === undefined)) options.onChange();
     if (fromApiServer() !== undefined || fromPodFile === undefined) return;
     const count = fromPodFile.pods.length;
     isFromFile = true;

@@ -81,6 +81,8 @@ export interface Gateway {
    */
   retire(): Promise<readonly string[]>;
   isRetired(): boolean;
+  /** Whether the current plans give no pod a fence, because Ringfence is off. */
+  isOff(): boolean;
 }
 
 /**
@@ -125,6 +127,7 @@ export function createGateway(options: GatewayOptions): Gateway {
   let ringsWithOutsideMembers: readonly string[] = [];
   const openPorts = new OpenPorts(options.listens);
   const movedPods = new MovedPods(options.addresses, options.namespaces);
+  let isOff: true | undefined;
   let isReconcileQueued = false;
   let cancel = () => {};
 
@@ -147,6 +150,7 @@ export function createGateway(options: GatewayOptions): Gateway {
    */
   const planAllPods = (snapshot: ClusterSnapshot) => {
     const { pods, annotations, otherGateways, ringNames } = snapshot;
+    isOff = snapshot.isOff;
     ringsWithOutsideMembers = snapshot.ringsWithOutsideMembers ?? [];
     const specOf = createSpecLookup(snapshot);
     const specsOf = memoize(({ rings = [] }: PodPlan) => JSON.stringify(rings.map(({ cluster }) => specOf(cluster))));
@@ -163,7 +167,13 @@ export function createGateway(options: GatewayOptions): Gateway {
         const namespaceAnnotations = annotations.get(pod.namespace) ?? NO_ANNOTATIONS;
         const olderGateway = otherGateways?.ofEarlierRevision;
         const known = membersByUid.get(pod.uid);
-        const facts = { pod, origin: withSiblingPorts(pod, origin, known?.origin), namespaceAnnotations, olderGateway };
+        const facts = {
+          pod,
+          origin: withSiblingPorts(pod, origin, known?.origin),
+          namespaceAnnotations,
+          olderGateway,
+          isOff,
+        };
         return planMember(facts, specs, options, movedPods, known);
       },
       { appNamings, otherGateways, ringNames },
@@ -204,8 +214,12 @@ export function createGateway(options: GatewayOptions): Gateway {
       reconcilers.set(uid, reconciler);
       reconciler.setPlan(one, listPorts(one.pod, one.rings, byRing.all));
     }
-    if (options.previousPods !== undefined)
-      leftovers ??= removeLeftovers(options.previousPods, all().map(netnsToGuard), options);
+    if (options.previousPods !== undefined && leftovers === undefined) {
+      // The previous gateway may have fenced pods that it had no time to cache.
+      const uncached = isOff ? [...localMembers.values()].map(({ pod }) => pod) : [];
+      const previous = { ...options.previousPods, pods: [...options.previousPods.pods, ...uncached] };
+      leftovers = removeLeftovers(previous, all().map(netnsToGuard), options);
+    }
     shared.reconcileAll();
     for (const reconciler of reconcilers.values()) reconciler.updateRules();
   };
@@ -253,6 +267,7 @@ export function createGateway(options: GatewayOptions): Gateway {
     unfencedPorts: () => openPorts.unfenced(),
     members: () => selected,
     isRetired: () => shared.isRetired,
+    isOff: () => isOff === true,
     refresh,
     onPodFound(uid, address) {
       const pod = membersByUid.get(uid)?.apiPod;
@@ -301,7 +316,7 @@ function netnsToGuard({ desired }: PodReconciler): string | undefined {
  * require planning all pods again.
  */
 function planMember(
-  { pod: apiPod, origin, namespaceAnnotations, olderGateway }: PodFacts & { readonly origin: PodOrigin },
+  { pod: apiPod, origin, namespaceAnnotations, olderGateway, isOff }: PodFacts & { readonly origin: PodOrigin },
   {
     specOf,
     specsOf,
@@ -319,12 +334,13 @@ function planMember(
     before.settings === settings &&
     before.namespaceAnnotations === namespaceAnnotations &&
     before.olderGateway === olderGateway &&
+    before.isOff === isOff &&
     (before.plan.ringOverLimit === undefined || !ringLimits.hasCapacityFor(apiPod, before.plan.ringOverLimit)) &&
     before.specs === specsOf(before.plan);
   if (isSame && isDeepStrictEqual(before.pod.addresses, addresses) && isDeepStrictEqual(before.origin, origin))
     return before;
   const pod = { ...apiPod, addresses };
-  const facts = { pod, namespaceAnnotations, origin, olderGateway };
+  const facts = { pod, namespaceAnnotations, origin, olderGateway, isOff };
   const own = planPod(facts, settings, specOf, options.isCoordinated === true, ringLimits);
   const plan = pod.node === options.node ? own : sharedPlan(own);
   return { ...facts, apiPod, plan, settings, specs: specsOf(plan), rings: plan.rings ?? before?.rings };

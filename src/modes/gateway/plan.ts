@@ -62,6 +62,8 @@ export interface PodFacts {
   readonly origin?: PodOrigin;
   /** The `namespace/name` of a running gateway that has an earlier revision of the KNOWN_APPS table. */
   readonly olderGateway?: string | undefined;
+  /** Set if Ringfence is off. */
+  readonly isOff?: true | undefined;
   /** The service mesh settings of the pod's namespace. Only `forecastPod` uses them. */
   readonly namespaceMesh?: MeshSettings | undefined;
 }
@@ -155,6 +157,7 @@ export function planPod(
   if (refusal !== undefined && allowed.length === 0) return { ...skip(refusal, false, []), ...waiting };
   const memberships = 'why' in candidateRings ? candidateRings : allowed;
   const rings = 'why' in memberships ? undefined : memberships;
+  if (known.isOff) return skip('has no fence, because Ringfence is off', false, rings);
   const notFenceable = whyNotFenceable(known, annotations);
   if (notFenceable !== undefined) return skip(notFenceable, false, rings);
   const fault = essentialError(annotations);

@@ -68,6 +68,8 @@ export interface ClusterSnapshot {
    * gateway.
    */
   readonly otherGateways?: OtherGateways;
+  /** Set if no pod should have a fence, because Ringfence is off. */
+  readonly isOff?: true;
 }
 
 export interface PodFile {
@@ -168,6 +170,7 @@ async function load({ file, clock, onProblem }: PodFileOptions): Promise<Cluster
       previous,
       kept,
       otherGateways,
+      isOff,
     } = fieldsOf(JSON.parse(text));
     if (version !== VERSION || !Array.isArray(pods) || !pods.every(isPod))
       throw new Error('it has an unsupported format');
@@ -183,6 +186,7 @@ async function load({ file, clock, onProblem }: PodFileOptions): Promise<Cluster
       ...(Array.isArray(kept) && { kept: kept.filter(isAppRecord) }),
       ...(otherGateways !== undefined && { otherGateways: textsOf(otherGateways) }),
       ...(specs !== undefined && { specs: fieldsOf(specs) }),
+      ...(isOff === true && { isOff }),
     };
   } catch (error) {
     const { cause, message } = error as Error;

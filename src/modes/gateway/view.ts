@@ -14,6 +14,7 @@ interface ViewOptions {
   readonly whyUnconfined?: string | undefined;
   readonly gateway: Pick<Gateway, 'pods' | 'unfencedPorts' | 'isRetired'>;
   readonly podIndex: Pick<PodIndex, 'hasSynced' | 'doubts' | 'peerText' | 'podAt' | 'podsOf'>;
+  readonly isOff: GatewayState['isOff'];
   readonly cluster: GatewayState['cluster'];
   readonly leaderContactMs: GatewayState['leaderContactMs'];
   /** Describes the pod at an address, for pods that the gateway has not selected for fencing (unselected-pods.ts). */
@@ -28,6 +29,7 @@ export function createGatewayView({
   whyUnconfined,
   gateway,
   podIndex,
+  isOff,
   cluster,
   leaderContactMs,
   unselectedAt,
@@ -55,6 +57,7 @@ export function createGatewayView({
       };
     },
     isRetired: gateway.isRetired,
+    isOff,
     cluster,
     leaderContactMs,
     doubts: () => new Map([...podIndex.doubts()].map(([cluster, doubt]) => [escapeRingName(cluster), doubt])),

@@ -13,6 +13,7 @@ import type { LastReload } from '../../inputs/config/reload.ts';
 import type { WritableApi } from '../../inputs/kubernetes/api.ts';
 import { Election } from '../../inputs/kubernetes/election.ts';
 import { createRingWatch, objectNameOf, type RingObject, rulingFirst } from '../../inputs/kubernetes/gossip-ring.ts';
+import type { OffReason } from '../../inputs/kubernetes/off-switch.ts';
 import { createPodWatch, type PodWatch } from '../../inputs/kubernetes/pod-watch.ts';
 import type { Watch } from '../../inputs/kubernetes/watch.ts';
 import { hasToken, type WriteToken } from '../../report/admin/auth.ts';
@@ -27,6 +28,7 @@ import { readRingLabels, ringLabelsOf } from '../gateway/ring-labels.ts';
 import { UNRESPONSIVE_AFTER_MS } from './collect-reports.ts';
 import { Follower, type FollowerOptions } from './follower.ts';
 import { Leader } from './leader.ts';
+import { OffStatusWriter } from './off-status.ts';
 import { mayHaveOutsideMembers } from './outside-members.ts';
 import { digestOf, type RingStatus, readStatus } from './status.ts';
 import { unappliedValues } from './unapplied-values.ts';
@@ -57,6 +59,8 @@ export interface CoordinationOptions extends Omit<FollowerOptions, 'statusOf' | 
   readonly token: WriteToken;
   /** All selected pods. Undefined while the gateway's list may be out of date. */
   members(): readonly PlannedMember[] | undefined;
+  /** Why the gateway is winding down, or has done so. It then neither leads nor follows. */
+  offReason(): OffReason | undefined;
   /** Called when `ringSettings`, `appRecords` or `isListing` may have changed. */
   onSettings(): void;
 }
@@ -75,6 +79,9 @@ export class Coordination implements GossipRingView {
   readonly #options: CoordinationOptions;
   readonly #gossipRings: Watch<RingObject>;
   readonly #election: Election;
+  readonly #offStatuses: OffStatusWriter;
+  /** The last known UID of the Lease, which an uninstall deletes. */
+  #lastLeaseUid: string | undefined;
   /**
    * Caches the parsed status of each GossipRing, so that it is not parsed again whenever another GossipRing changes.
    */
@@ -121,6 +128,7 @@ export class Coordination implements GossipRingView {
         options.members() !== undefined,
       problem: () => this.#term?.leader.problem(),
     });
+    this.#offStatuses = new OffStatusWriter(options);
     this.follower = new Follower({
       ...options,
       statusOf: (ring) =>
@@ -137,10 +145,11 @@ export class Coordination implements GossipRingView {
    * Handles the leader's request for a report. A stopped gateway fences no pods, so a report would wrongly make the
    * node look healthy. Such a gateway returns an error instead.
    */
-  readonly handleReportRequest = async (question: string, token: string): Promise<AdminResponse> =>
-    this.#isStopped
-      ? failure(503, 'it has retired, or is shutting down')
-      : this.follower.handleReportRequest(question, token);
+  readonly handleReportRequest = async (question: string, token: string): Promise<AdminResponse> => {
+    if (this.#isStopped) return failure(503, 'it has retired, or is shutting down');
+    if (this.#options.offReason() !== undefined) return failure(503, 'it is turning off its fences');
+    return this.follower.handleReportRequest(question, token);
+  };
 
   isListing(): boolean {
     return !this.#gossipRings.synced() && this.#gossipRings.problem() === undefined;
@@ -201,6 +210,7 @@ export class Coordination implements GossipRingView {
 
   #leader(): ReturnType<Election['leader']> {
     if (this.#isStopped) return { why: 'this gateway has retired' };
+    if (this.#options.offReason() !== undefined) return { why: 'Ringfence is off' };
     if (!hasToken(this.#options.token))
       return { why: 'there is no write token, which gateways need to sign their reports' };
     if (this.#gossipRings.isMissing()) return { why: 'the CRD gossiprings.ringfence.dev is not installed' };
@@ -271,7 +281,7 @@ export class Coordination implements GossipRingView {
       this.#settings = { digest, byName: settings };
       this.#options.onSettings();
     }
-    this.follower.applySteps();
+    if (this.#options.offReason() === undefined) this.follower.applySteps();
     if (hasNewSpec) this.#term?.leader.requestRound();
   }
 
@@ -282,6 +292,15 @@ export class Coordination implements GossipRingView {
       this.#options.onSettings();
     }
     if (this.#appRecordsLeaseUid !== this.#election.uid()) this.#scheduleProcessing();
+    this.#lastLeaseUid = this.#election.uid() ?? this.#lastLeaseUid;
+    const offReason = this.#options.offReason();
+    const ownGossipRings = () =>
+      this.#gossipRings.objects().filter(({ status }) => status['installation'] === this.#lastLeaseUid);
+    this.#offStatuses.update(offReason, this.#election.isLeader(), ownGossipRings);
+    if (offReason !== undefined) {
+      this.#endTerm();
+      return;
+    }
     const installation = this.#election.isLeader() ? this.#election.uid() : undefined;
     if (this.#term?.installation !== installation) this.#endTerm();
     if (installation !== undefined) this.#term ??= this.#beginTerm(installation);
@@ -314,7 +333,7 @@ export class Coordination implements GossipRingView {
       installation: uid,
       release: installation.release,
       namespace: installation.namespace,
-      isLeader: () => this.#election.isLeader(),
+      isLeader: () => this.#election.isLeader() && this.#options.offReason() === undefined,
       pods: members,
       objects: () => this.#gossipRings.objects(),
       gatewayProblems: () => [

@@ -10,24 +10,13 @@ import type { Ring } from '../../control/ring/ring.ts';
 import { isBelow, lowestOf, type Stage } from '../../core/policy/stage.ts';
 import type { QueryGateway } from './collect-reports.ts';
 import type { NodeReport, ReportedFence } from './messages.ts';
-import type { RingStatus } from './status.ts';
+import { type FleetStepFields, type RingStatus, toFleetStepFields } from './status.ts';
 
 /**
  * A gateway that has no contact with the leader asks other gateways whether it has missed a `--fleet` command. This is
  * how many it asks at a time. It reaches them at the addresses of the ring's members.
  */
 const QUERIED_PEERS_MAX = 2;
-
-/**
- * The fields that describe a `--fleet` command in a GossipRing's status or in a gateway's report. Ringfence 0.1.0 does
- * not know `manualStep`. It reads only `fleetStep`, which is set only if the command lowers the stage.
- */
-export type FleetStepFields = Pick<RingStatus, 'manualStep' | 'fleetStep'>;
-
-/** Converts a command into the fields that a status or a report carries. */
-export function toFleetStepFields(step: FleetStep | undefined): FleetStepFields {
-  return { manualStep: step, fleetStep: step?.kind === 'down' ? { stage: step.stage, atMs: step.atMs } : undefined };
-}
 
 /** Returns the command that takes precedence among those in `records`. */
 export function latestFleetStepOf(records: readonly (FleetStepFields | undefined)[]): FleetStep | undefined {

@@ -1,10 +1,9 @@
 import type { Settling } from '../../control/adoption/settling.ts';
 import type { RingSpec } from '../../inputs/config/ring-spec.ts';
 import type { Finding } from '../../report/findings/finding.ts';
-import type { FleetStepFields } from './fleet-steps.ts';
 import type { ReportedRing } from './messages.ts';
 import type { LabelFacts } from './ring-label.ts';
-import type { RingStatus, WaitingPod } from './status.ts';
+import type { FleetStepFields, RingStatus, WaitingPod } from './status.ts';
 import type { TargetStageFacts } from './target-stage.ts';
 import type { UnfencedStarts } from './unfenced-starts.ts';
 

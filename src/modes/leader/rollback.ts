@@ -6,9 +6,8 @@
  * has missed. This release reads the real command from `rollback` instead.
  */
 import { highestOrder, orderAfter } from '../../control/adoption/manual-step.ts';
-import { toFleetStepFields } from './fleet-steps.ts';
 import type { ReportedFence } from './messages.ts';
-import type { RingStatus } from './status.ts';
+import { type RingStatus, toFleetStepFields } from './status.ts';
 
 /** While no fence knows the answer, for example after a restart, the previous one stays. */
 export function needsRollbackCommand(fences: readonly ReportedFence[], before: RingStatus | undefined): boolean {
@@ -16,17 +15,11 @@ export function needsRollbackCommand(fences: readonly ReportedFence[], before: R
   return answers.length > 0 ? answers.includes(true) : before?.rollback !== undefined;
 }
 
-/** Returns the status in the form in which it is stored. */
+/** Returns the status in the form in which it is stored. `readStatus` reverses this. */
 export function withRollbackCommand(status: RingStatus): RingStatus {
   const { rollback, manualStep } = status;
   if (rollback === undefined) return status;
   const isLowered = manualStep?.kind === 'down' && manualStep.stage === 'observe';
   const command = { kind: 'down', stage: 'observe', ...orderAfter(highestOrder([manualStep])) } as const;
   return { ...status, ...toFleetStepFields(isLowered ? manualStep : command), rollback: { manualStep } };
-}
-
-/** Reverses `withRollbackCommand`. */
-export function withoutRollbackCommand(stored: RingStatus): RingStatus {
-  const { rollback } = stored;
-  return rollback === undefined ? stored : { ...stored, ...toFleetStepFields(rollback.manualStep), rollback: {} };
 }

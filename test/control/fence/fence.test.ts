@@ -33,6 +33,7 @@ t.test('a kept stage that the fence cannot be any more means the nearest one', a
     ringOf: () => NO_RING,
     save: async () => {},
     saveRing: async () => {},
+    clear: async () => {},
     discard: async () => {},
     problem: () => undefined,
     stop: async () => {},

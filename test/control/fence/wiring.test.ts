@@ -30,6 +30,7 @@ function mockStateFile() {
     async saveRing(_name, _label, ring) {
       saved.ring = ring;
     },
+    clear: async () => {},
     discard: async () => {},
     problem: () => undefined,
     stop: async () => {},

@@ -121,8 +121,7 @@ t.test('a rollback to the last release', { skip }, async (t) => {
   await sleep(WATCH_MS);
 
   for (const [release, [first, second]] of Object.entries(withTls)) {
-    const lost = [first, second].flatMap(({ process }) => process.lines().filter((line) => /Marking /.test(line)));
-    t.strictSame(lost, [], `no member of ${release} was declared dead`);
+    t.strictSame([await first.peers(), await second.peers()], [2, 2], `${release} has both members`);
     await second.silence('news', 'after the rollback');
     await until(`the members of ${release} gossip`, first.silences, /after the rollback/);
   }

@@ -31,7 +31,7 @@ async function startGateway(t: Test, change: Partial<MockNode> = {}, stateFile?:
   });
   const gateway = await assembly.start(node);
   const stop = async () => {
-    await gateway.stop();
+    await Promise.all([gateway.stop(), pod.pass(1_000)]);
     assembly.log.close();
   };
   t.teardown(stop);

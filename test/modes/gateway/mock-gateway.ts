@@ -128,6 +128,7 @@ export function setUp(t: Test, written = '', kept = new AppNamings(), isCoordina
   const podIndex = createPodIndex({ warn: say } as unknown as Log, clock);
   const view = createGatewayView({
     leaderContactMs: () => undefined,
+    isOff: () => false,
     node: 'node-1',
     gateway,
     podIndex,

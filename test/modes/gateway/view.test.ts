@@ -17,6 +17,7 @@ const FENCED = { ...PLAN, fences: [fenceState().fence.config] };
 const viewOf = (pods: readonly LocalPod[], problem?: string) =>
   createGatewayView({
     leaderContactMs: () => undefined,
+    isOff: () => false,
     node: 'node-1',
     gateway: { pods: () => pods, unfencedPorts: () => [], isRetired: () => false },
     podIndex: {

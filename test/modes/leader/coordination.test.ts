@@ -54,6 +54,7 @@ t.test('the objects of an uninstalled installation count only until the Lease is
     lastReload: unused,
     settings: () => gatewaySchema(fenceSchema.shape).parse({}),
     installation: { namespace: 'ringfence', release: 'ours', pod: 'gateway' },
+    offReason: () => undefined,
     onSettings: () => (told = coordination.appRecords().map(({ id }) => id)),
   });
   coordination.start();
@@ -105,6 +106,7 @@ async function startCandidate({ token = 'a-token-of-sixteen-characters', knowsPo
     lastReload: () => ({ successful: true, successMs: 0, problem: undefined }),
     settings: () => gatewaySchema(fenceSchema.shape).parse({}),
     installation: { namespace: 'ringfence', release: 'ours', pod: 'gateway' },
+    offReason: () => undefined,
     onSettings() {},
   });
   coordination.start();

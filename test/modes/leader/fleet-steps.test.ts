@@ -7,7 +7,6 @@ import { Rings } from '../../../src/control/ring/rings.ts';
 import type { Stage } from '../../../src/core/policy/stage.ts';
 import {
   applyFleetStep,
-  type FleetStepFields,
   isWithdrawn,
   latestFleetStepOf,
   newCommandSince,
@@ -15,9 +14,9 @@ import {
   reportedStep,
   reportSteps,
   ringFleetStep,
-  toFleetStepFields,
 } from '../../../src/modes/leader/fleet-steps.ts';
 import type { NodeReport } from '../../../src/modes/leader/messages.ts';
+import { type FleetStepFields, toFleetStepFields } from '../../../src/modes/leader/status.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
 import { machineAt, wish } from '../../control/adoption/stages.ts';
 import { configOf } from '../../control/fence/config-kit.ts';

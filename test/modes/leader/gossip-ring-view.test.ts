@@ -53,6 +53,7 @@ async function coordinate(t: Test, holder = 'other', pod = new MockPod(t)) {
     lastReload: () => ({ successful: true, successMs: 0, problem: undefined }),
     settings: () => SETTINGS,
     installation: { namespace: 'ringfence', release: 'ringfence', pod: 'gateway' },
+    offReason: () => undefined,
     onSettings: () => void seen.notifications++,
   });
   const before = [coordination.isListing(), coordination.ringNames(), coordination.follower.leaderOf('blue').isNew()];

@@ -1,11 +1,10 @@
 import t from 'tap';
 import type { FleetStep } from '../../../src/control/adoption/manual-step.ts';
 import { eventsOf } from '../../../src/modes/leader/events.ts';
-import { toFleetStepFields } from '../../../src/modes/leader/fleet-steps.ts';
 import type { ReportedFence, ReportedRing } from '../../../src/modes/leader/messages.ts';
 import type { NodeFacts, RingFacts } from '../../../src/modes/leader/ring-facts.ts';
 import { differsBeyondMessages, ringStatusOf, unusedStatusOf } from '../../../src/modes/leader/ring-status.ts';
-import { digestOf, type RingStatus, readStatus } from '../../../src/modes/leader/status.ts';
+import { digestOf, type RingStatus, readStatus, toFleetStepFields } from '../../../src/modes/leader/status.ts';
 import { found } from '../../../src/report/findings/finding.ts';
 import { matches } from '../../matches.ts';
 import { ISOLATED, reportedFence, reportedRing } from './reports.ts';

@@ -1,7 +1,6 @@
 import t from 'tap';
-import { toFleetStepFields } from '../../../src/modes/leader/fleet-steps.ts';
 import { needsRollbackCommand, withRollbackCommand } from '../../../src/modes/leader/rollback.ts';
-import { digestOf, type RingStatus, readStatus } from '../../../src/modes/leader/status.ts';
+import { digestOf, type RingStatus, readStatus, toFleetStepFields } from '../../../src/modes/leader/status.ts';
 import { reportedFence } from './reports.ts';
 
 const STATUS: RingStatus = { observedGeneration: 1, installation: 'ours', conditions: [] };

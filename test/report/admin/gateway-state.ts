@@ -12,6 +12,7 @@ export const gatewayState = (change: Partial<GatewayState> = {}): GatewayState =
   apiServer: () => ({ isKnown: true, lastAnswerMs: 5_000, problem: undefined }),
   cluster: () => ({ why: 'this gateway was not installed by the Helm chart', isStandalone: true }),
   isRetired: () => false,
+  isOff: () => false,
   leaderContactMs: () => undefined,
   doubts: () => new Map(),
   podAt: () => undefined,

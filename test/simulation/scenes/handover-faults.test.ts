@@ -7,7 +7,6 @@ import { play, recommendedLabel, removeFences, rollOut, SECOND_MS, status, waitF
 import { AppPod } from '../model/pod.ts';
 import type { World } from '../model/world.ts';
 import type { SimulatedRing } from '../ring.ts';
-import { runHook } from '../uninstall-hook.ts';
 
 async function handOver(world: World, ring: SimulatedRing): Promise<string> {
   const label = recommendedLabel(ring);
@@ -33,13 +32,11 @@ t.test('the fences are needed while they reject an unfenced ring that has copied
     await world.sleep(30 * SECOND_MS);
     const handover = ring.status()?.labelHandover;
     const mergedBefore = ring.hasMetForeignMember;
-    const { lines } = await runHook(world, 'lower');
     await removeFences(world);
-    return { handover, lines, address: copy.sandbox?.address, merged: [mergedBefore, ring.hasMetForeignMember] };
+    return { handover, address: copy.sandbox?.address, merged: [mergedBefore, ring.hasMetForeignMember] };
   });
   t.strictSame(seen.merged, [false, true], 'only the fences kept the rings apart');
   matches(t, seen.handover, { state: 'needed', sharedWith: [seen.address] });
-  matches(t, seen.lines[0], RegExp(`^WARNING: .* the same label: ${seen.address}\\.`));
 });
 
 for (const [owner, isCopy, state] of [
