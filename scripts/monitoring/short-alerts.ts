@@ -2,7 +2,7 @@
 import type { SignalName } from '../../src/report/findings/signals/signal.ts';
 import { FINDING_CODES, FINDINGS, type FindingCode } from '../../src/report/findings/table.ts';
 import { type Alert, alertRule, byCode, DOWN_ALERT, THE_RING } from './alerts.ts';
-import { block, EVERYWHERE, having, inState, RING, TARGET } from './queries.ts';
+import { block, EVERYWHERE, having, inState, REMEMBERED, RING, TARGET } from './queries.ts';
 
 export const SHORT_ALERTS_MAX = 8;
 
@@ -33,11 +33,34 @@ const OTHER_CODES: readonly FindingCode[] = [
 /** No metric shows when someone has removed the leftover rules, so the alert ends after this long. */
 const GONE_WINDOW = '1h';
 const INSTALLATION = 'cluster, namespace';
-/** Installations that were filtering, have no targets left, and were not seen to retire. A target that is down still counts. */
+/** A gateway that is terminating may fail a scrape or two. */
+const FAILED_SCRAPES_MIN = 3;
+
+function lastValueOf(metric: string): string {
+  return `last_over_time(${metric}[${GONE_WINDOW}])`;
+}
+
+/**
+ * Running gateways remove their rules within seconds of an uninstall, usually between two scrapes, so `retired` does not show it.
+ * These series show that it was no such uninstall: a gateway was down or without the API server, or the webhook is still there.
+ */
+const INCOMPLETE_REMOVAL = [
+  `${lastValueOf('up')} == 0`,
+  `  and count_over_time(up[${GONE_WINDOW}]) - sum_over_time(up[${GONE_WINDOW}]) >= ${FAILED_SCRAPES_MIN}`,
+  `  and on (${TARGET}) (last_over_time(ringfence_gateway_pods[${REMEMBERED}]) or ${lastValueOf('up{container="gateway"}')})`,
+  `or ${lastValueOf('ringfence_gateway_api_problem')} == 1`,
+  'or ringfence_off == 0',
+].join('\n');
+
+/** Installations that were filtering, have no gateway targets left, and were neither turned off nor removed in full. A target that is down still counts. */
 const GATEWAYS_GONE = [
-  `group by (${INSTALLATION}) (max_over_time(ringfence_stage{fence="", stage!="observe"}[${GONE_WINDOW}]) > 0)`,
-  `unless on (${INSTALLATION}) (up and on (${TARGET}) last_over_time(ringfence_gateway_pods[${GONE_WINDOW}]))`,
-  `unless on (${INSTALLATION}) max_over_time(ringfence_gateway_retired[${GONE_WINDOW}]) == 1`,
+  `group by (${INSTALLATION}) (`,
+  `  max_over_time(ringfence_stage{fence="", stage!="observe"}[${GONE_WINDOW}]) > 0`,
+  `  unless on (${TARGET}) ${lastValueOf('ringfence_gateway_retired')} == 1`,
+  ')',
+  `unless on (${INSTALLATION}) (up and on (${TARGET}) ${lastValueOf('ringfence_gateway_pods')})`,
+  `unless on (${INSTALLATION}) ${lastValueOf('ringfence_off')} == 1`,
+  `and on (${INSTALLATION}) ${block(INCOMPLETE_REMOVAL)}`,
 ].join('\n');
 
 export const SHORT_ALERTS: readonly Alert[] = [
@@ -99,9 +122,9 @@ export const SHORT_ALERTS: readonly Alert[] = [
     expr: GATEWAYS_GONE,
     for: '5m',
     summary:
-      'The gateways{{ with $labels.cluster }} in {{ . }}{{ end }} are gone, and have not removed their nftables rules.',
+      'The gateways{{ with $labels.cluster }} in {{ . }}{{ end }} are gone, but Ringfence was not turned off or fully removed.',
     description:
-      'Leftover rules block new members. Reinstall the gateways, or run `ringfence check` and the script that it prints. If the gateways still run, Prometheus has lost their targets.',
+      'Leftover nftables rules may block new members, and new pods may wait for a fence. Restore the gateways, or run `kubectl ringfence off`. If the gateways still run, Prometheus has lost their targets.',
   },
 ];
 

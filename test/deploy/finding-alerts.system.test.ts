@@ -1,5 +1,6 @@
 /** The alerts that the table of findings gives. report/findings/surfaces.system.test.ts has generated rings; these are the findings that it does not generate. */
 
+import { resolve } from 'node:path';
 import t from 'tap';
 import { ALERTS } from '../../scripts/monitoring/alerts.ts';
 import { SHORT_ALERTS } from '../../scripts/monitoring/short-alerts.ts';
@@ -10,11 +11,11 @@ import { changed } from '../control/fence/state-kit.ts';
 import { row, START_MS } from '../core/gossip/frames.ts';
 import { requireTools } from '../lab/tools.ts';
 import { matches } from '../matches.ts';
-import { gatewayState } from '../report/admin/gateway-state.ts';
+import { gatewayState, offGateway } from '../report/admin/gateway-state.ts';
 import { processOf } from '../report/admin/helpers.ts';
 import { fedFence } from '../report/admin/overview/fed-fence.ts';
 import { troubledFence } from '../report/findings/scenes.ts';
-import { alertingFor, testRules } from './promtool.ts';
+import { alertingFor, onlyAlerts, testRules } from './promtool.ts';
 
 const skip = requireTools(['promtool']);
 
@@ -61,6 +62,27 @@ t.test("a missing leader, gossip that goes past a fence, and the webhook's certi
     alertingFor('six days are left', [await webhook(6)], ['webhook_certificate_expires']),
     alertingFor('eight days are left', [await webhook(8)], []),
   ]);
+});
+
+t.test('Ringfence that is off, or a retired gateway, raises one alert in each set', { skip }, async (t) => {
+  const pages = [
+    await createMetrics(offGateway('off')).render(),
+    await createMetrics(offGateway('retired')).render(),
+    // The webhook alone is enough, because all gateways may be down.
+    await createWebhookMetrics({
+      reviews: new Map(),
+      failures: 0,
+      lastAnswerMs: () => 0,
+      certificateExpiryMs: () => Date.now() + 30 * 24 * 3_600_000,
+      isOff: () => true,
+    }).render(),
+  ];
+  matches(t, pages, [/^ringfence_off 1$/m, /^ringfence_off 0$/m, /^ringfence_off 1$/m]);
+  const only = (alert: string) => pages.map((page) => onlyAlerts([page], [alert]));
+  testRules(t, only('RingfenceOff'));
+  await t.test('the short set', async (t) =>
+    testRules(t, only('RingfenceNeedsAttention'), resolve('deploy/alerts-short.yaml')),
+  );
 });
 
 t.test('an alert that several findings share has the words of the one that stands', { skip }, async (t) => {

@@ -114,22 +114,40 @@ t.test('gateways that are gone', { skip }, async (t) => {
   const TARGET = 'namespace="ringfence", pod="gateway-a"';
   /** The gateway is scraped for ten minutes, and reports `last` in the last of them. */
   const scraped = (value: number, last = value) => `${value}x9 ${last} stale`;
-  const gateway = ({ stage = 'enforce', retired = 0, up = scraped(1) }) => [
+  const gateway = ({ stage = 'enforce', retired = 0, off = 0, apiProblem = 0, up = scraped(1) }) => [
     { series: `up{${TARGET}}`, values: up },
     { series: `ringfence_gateway_pods{${TARGET}, state="fenced"}`, values: scraped(3) },
     { series: `ringfence_stage{${TARGET}, ring="tempo", stage="${stage}"}`, values: scraped(3) },
     { series: `ringfence_gateway_retired{${TARGET}}`, values: scraped(0, retired) },
+    { series: `ringfence_off{${TARGET}}`, values: scraped(0, off) },
+    { series: `ringfence_gateway_api_problem{${TARGET}}`, values: scraped(0, apiProblem) },
   ];
-  const other = (metric: string, pod: string) => ({
+  const other = (metric: string, pod: string, values = '1x90') => ({
     series: `${metric}{namespace="ringfence", pod="${pod}"}`,
-    values: '1x90',
+    values,
   });
+  const webhook = (off = '0x90') => [other('up', 'webhook'), other('ringfence_off', 'webhook', off)];
+  const crashing = { series: 'up{namespace="ringfence", pod="b", container="gateway"}', values: scraped(0) };
   const cases = [
-    { name: 'deleted, while the webhook stays', series: [...gateway({}), other('up', 'webhook')], fires: true },
-    { name: 'uninstalled', series: gateway({ retired: 1 }) },
-    { name: 'deleted at observe', series: gateway({ stage: 'observe' }) },
-    { name: 'down', series: gateway({ up: '1x10 0x80' }) },
-    { name: 'one node was removed', series: [...gateway({}), other('up', 'b'), other('ringfence_gateway_pods', 'b')] },
+    { name: 'deleted, while the webhook stays', series: [...gateway({}), ...webhook()], fires: true },
+    { name: 'deleted, and then turned off', series: [...gateway({}), ...webhook('0x13 1x70')] },
+    { name: 'deleted, while a webhook only injects sidecars', series: [...gateway({}), other('up', 'webhook')] },
+    {
+      name: 'uninstalled between two scrapes',
+      series: [...gateway({}), other('ringfence_off', 'webhook', scraped(0))],
+    },
+    { name: 'uninstalled, and the last scrape failed', series: gateway({ up: scraped(1, 0) }) },
+    { name: 'uninstalled while down', series: gateway({ up: '1x6 0x3 stale' }), fires: true },
+    { name: 'uninstalled while another never started', series: [...gateway({}), crashing], fires: true },
+    { name: 'uninstalled without the API server', series: gateway({ apiProblem: 1 }), fires: true },
+    { name: 'turned off, and then uninstalled', series: [...gateway({ off: 1 }), crashing] },
+    { name: 'retired, and then deleted', series: [...gateway({ retired: 1 }), ...webhook()] },
+    { name: 'deleted at observe', series: [...gateway({ stage: 'observe' }), ...webhook()] },
+    { name: 'down', series: [...gateway({ up: '1x10 0x80' }), ...webhook()] },
+    {
+      name: 'one node was removed',
+      series: [...gateway({}), ...webhook(), other('up', 'b'), other('ringfence_gateway_pods', 'b')],
+    },
   ];
   const check = (eval_time: string, fires = false) => ({
     expr: `count(ALERTS{alertname="${GONE}", alertstate="firing"})`,

@@ -419,6 +419,15 @@ groups:
           summary: "Ring {{ $labels.ring }}{{ with $labels.cluster }} in {{ . }}{{ end }}: The replicas have never joined each other. Alertmanager then sends duplicate notifications."
           description: Run `ringfence status` for the details. Configure each replica with its peers' addresses (--cluster.peer, join_members or retry_join), open the gossip port for TCP and UDP, and restart the replicas one by one.
           runbook_url: docs/oncall/findings.md#ringfencemembersnevermet
+      - alert: RingfenceOff
+        expr: max by (cluster, ring, code) (ringfence_finding{code=~"turned_off|gateway_retired"})
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ with $labels.cluster }}In {{ . }}: {{ end }}{{ if eq $labels.code "turned_off" }}Ringfence is off, so gateways protect nothing.{{ end }}{{ if eq $labels.code "gateway_retired" }}A gateway has retired, and fences no pods.{{ end }}'
+          description: '{{ if eq $labels.code "turned_off" }}To turn it on, run `kubectl ringfence on`.{{ end }}{{ if eq $labels.code "gateway_retired" }}To undo that, restart its pod.{{ end }}'
+          runbook_url: docs/oncall/findings.md#ringfenceoff
       - alert: RingfenceNodeSilent
         expr: max by (cluster, ring, code) (ringfence_finding{code=~"node_silent"})
         for: 10m

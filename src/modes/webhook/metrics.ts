@@ -1,8 +1,9 @@
 /** The webhook's metrics. */
 
 import { VERSION } from '../../base/process/version.ts';
-import { found } from '../../report/findings/finding.ts';
+import { found, ranked } from '../../report/findings/finding.ts';
 import { FINDING_METRIC, seriesOf } from '../../report/metrics/finding-metric.ts';
+import { OFF_METRIC } from '../../report/metrics/gateway-metrics.ts';
 import {
   addProcessMetrics,
   createPage,
@@ -18,6 +19,8 @@ export interface WebhookState {
   certificateExpiryMs(): number;
   /** When the namespace watch last got a response from the API server, or 0 if it never has. */
   lastAnswerMs(): number;
+  /** Undefined if the webhook's installation has no gateways. */
+  readonly isOff?: (() => boolean) | undefined;
 }
 
 /**
@@ -56,10 +59,17 @@ export const WEBHOOK_METRICS: readonly MetricSpec<WebhookState>[] = [
 export function createWebhookMetrics(state: WebhookState): MetricsPage {
   const page = createPage();
   for (const metric of WEBHOOK_METRICS) page.add(metric, () => [...metric.read(state)]);
+  const { isOff } = state;
+  if (isOff !== undefined) page.add(OFF_METRIC, () => [one(isOff() ? 1 : 0)]);
   page.add(FINDING_METRIC, () => {
     const endMs = state.certificateExpiryMs();
     const isDue = endMs - Date.now() < EXPIRY_WARNING_MS;
-    return seriesOf(isDue ? [found('webhook_certificate_expires', new Date(endMs).toISOString())] : []);
+    return seriesOf(
+      ranked([
+        isOff?.() && found('turned_off'),
+        isDue && found('webhook_certificate_expires', new Date(endMs).toISOString()),
+      ]),
+    );
   });
   addProcessMetrics(page, VERSION);
   return page;

@@ -85,6 +85,7 @@ export async function startWebhook(options: WebhookOptions): Promise<Webhook> {
     failures: 0,
     certificateExpiryMs: () => notAfter(certificates.value().certificate),
     lastAnswerMs: namespaces.lastAnswerMs,
+    isOff: offWatch && isOff,
   };
   const reviews = await startListener({
     name: 'the webhook',

@@ -18,6 +18,7 @@ import type { ShownObjection } from '../../control/api/steps.ts';
 import type { FenceState } from '../../control/fence/state.ts';
 import { STAGES, type Stage } from '../../core/policy/stage.ts';
 import { escapeText, hexOf } from '../../core/protocol/codec/text.ts';
+import { offFindings } from '../findings/of-process.ts';
 import { type AdminRequest, type AdminResponse, failure, json } from './http.ts';
 import type { ProcessState } from './state.ts';
 
@@ -26,6 +27,9 @@ export async function changeStage(view: ProcessState, request: AdminRequest): Pr
   const wanted = readRequest(request);
   if (typeof wanted === 'string') return failure(400, wanted);
   const { stage, force, check } = wanted;
+  // The last fences run for some seconds after Ringfence is turned off. They may still be lowered.
+  const [off] = offFindings(view.gateway);
+  if (off !== undefined && (stage !== 'observe' || view.fences.length === 0)) return failure(409, off.text);
   const asked = { stage, force, origin: 'api', by: request.remoteAddress, fleet: fleetOrderOf(request) } as const;
   const label = wanted.label ?? (view.gateway !== undefined && wanted.fence === undefined ? onlyRing(view) : undefined);
   if (typeof label === 'object') return failure(400, label.why);

@@ -21,21 +21,33 @@ export interface FindingSources extends FenceSurroundings {
 
 export function processFindings({ rings, gateway, fileProblems }: FindingSources): Finding[] {
   const isIdle = rings.list().length + clusterRings(gateway).length === 0;
+  const off = offFindings(gateway);
   return ranked([
-    isIdle && found('nothing_fenced', gateway !== undefined),
+    ...off,
+    isIdle && off.length === 0 && found('nothing_fenced', gateway !== undefined),
     ...fileProblems(),
     ...(gateway === undefined ? [] : gatewayFindings(gateway)),
+  ]);
+}
+
+/** Returns why the gateway fences no pods at all, if that is so. It then has no rings and no leader either. */
+export function offFindings(gateway: GatewayState | undefined): Finding[] {
+  if (gateway === undefined) return [];
+  return ranked([
+    gateway.isOff() && found('turned_off'),
+    gateway.isRetired() && found('gateway_retired', gateway.node),
   ]);
 }
 
 function gatewayFindings(gateway: GatewayState): (Finding | false)[] {
   const { isKnown, problem } = gateway.apiServer();
   const cluster = gateway.cluster();
+  const needsLeader = offFindings(gateway).length === 0;
   return [
     !isKnown && found('pods_not_listed'),
     problem !== undefined && found('api_server_lost', problem, ''),
     gateway.whyUnconfined !== undefined && found('gateway_unconfined', gateway.whyUnconfined),
-    'why' in cluster && !cluster.isStandalone && found('no_leader', cluster.why),
+    needsLeader && 'why' in cluster && !cluster.isStandalone && found('no_leader', cluster.why),
   ];
 }
 

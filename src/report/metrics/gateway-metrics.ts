@@ -1,6 +1,6 @@
 /** Defines the metrics that describe a whole gateway, and the metrics that describe a ring across all nodes. */
 import { type ClusterRing, type GatewayState, POD_STATES } from '../../control/telemetry/gateway-state.ts';
-import { countEach, type MetricSpec, type MetricValue, one } from './metrics-page.ts';
+import { countEach, type MetricHead, type MetricSpec, type MetricValue, one } from './metrics-page.ts';
 
 /** Only the leader exports these series, so that they are not duplicated for every node. */
 function ofRings(read: (ring: ClusterRing) => MetricValue): MetricSpec<GatewayState>['read'] {
@@ -12,6 +12,13 @@ function ofRings(read: (ring: ClusterRing) => MetricValue): MetricSpec<GatewaySt
     });
   };
 }
+
+/** The webhook exports it too, because no gateway may be running. */
+export const OFF_METRIC: MetricHead = {
+  name: 'ringfence_off',
+  type: 'gauge',
+  help: '1 while Ringfence is turned off with kubectl ringfence off.',
+};
 
 export const GATEWAY_METRICS: readonly MetricSpec<GatewayState>[] = [
   {
@@ -49,6 +56,7 @@ export const GATEWAY_METRICS: readonly MetricSpec<GatewayState>[] = [
     help: '1 if the gateway runs under its own seccomp filter.',
     read: (gateway) => [one(gateway.whyUnconfined === undefined ? 1 : 0)],
   },
+  { ...OFF_METRIC, read: (gateway) => [one(gateway.isOff() ? 1 : 0)] },
   {
     name: 'ringfence_gateway_retired',
     type: 'gauge',

@@ -1,6 +1,7 @@
 /** Two real gateways elect a leader and keep the GossipRing objects on a real API server, with the chart's CRD and rights. The nodes with members are played. */
 import t from 'tap';
 import { RING_KIND, ringsPath } from '../../../src/inputs/kubernetes/gossip-ring.ts';
+import { periodOf } from '../../../src/modes/leader/confirmation.ts';
 import type { Overview } from '../../../src/report/admin/overview/model.ts';
 import { LAB_TOOLS, requireTools } from '../../lab/tools.ts';
 import { matches, rejects } from '../../matches.ts';
@@ -14,6 +15,15 @@ const TEMPO = `${ringsPath(NAMESPACE)}/tempo.rings`;
 const QUIET_MS = 11_000;
 /** Less than the two minutes after which a gateway stops expecting the CRD. */
 const READY_WITHIN_MS = 60_000;
+
+/** Whether nobody writes the GossipRing for QUIET_MS. It waits out a renewal of `confirmedAt` that is about to be due. */
+async function staysUnwritten(read: () => Promise<KubernetesObject>): Promise<boolean> {
+  const { uid } = (await read()).metadata;
+  while (periodOf(uid, Date.now() - QUIET_MS) !== periodOf(uid, Date.now() + 2 * QUIET_MS)) await sleep(1_000);
+  const before = (await read()).metadata.resourceVersion;
+  await sleep(QUIET_MS);
+  return (await read()).metadata.resourceVersion === before;
+}
 const HOSTILE = '<b>\\x1b[2J$(id) {{.}} %s</b>';
 
 t.test('the elected gateway', { skip }, async (t) => {
@@ -55,11 +65,10 @@ t.test('the elected gateway', { skip }, async (t) => {
   await t.test('it makes an object for each ring, and writes only on change', async (t) => {
     await cluster.install('CustomResourceDefinition');
     await until('the ring is ready', ready, /AtStage: The ring is at observe/);
-    const { status, metadata, spec } = await get(TEMPO);
+    const { status, spec } = await get(TEMPO);
     matches(t, status, { app: 'app', members: 3, fenced: 3, foreign: 0, stage: 'observe', verdict: 'Isolated' });
     t.equal(spec, undefined);
-    await sleep(QUIET_MS);
-    t.equal((await get(TEMPO)).metadata.resourceVersion, metadata.resourceVersion);
+    t.ok(await staysUnwritten(() => get(TEMPO)));
     for (const gateway of gateways)
       await until(
         'every gateway speaks of both rings',
@@ -155,10 +164,7 @@ t.test('the elected gateway', { skip }, async (t) => {
     });
     await until('it has a status', () => get(`${ringsPath('ringfence')}/tempo.rings`), /NoPods/);
     t.strictSame(stages(), ['enforce', 'enforce'], "another namespace's object does not move the ring");
-    const version = async () => (await get(`${ringsPath('ringfence')}/tempo.rings`)).metadata.resourceVersion;
-    const before = await version();
-    await sleep(QUIET_MS);
-    t.equal(await version(), before, 'and is written once');
+    t.ok(await staysUnwritten(() => get(`${ringsPath('ringfence')}/tempo.rings`)), 'and is written once');
   });
 
   await t.test('without the right to write, gateways say so, and a leader that ends frees the Lease', async (t) => {

@@ -149,7 +149,7 @@ t.test('while Ringfence is off, no pod waits, but sidecars are injected', async 
       async *[Symbol.asyncIterator]() {
         await once(steps, 'delete');
         yield { type: 'DELETED', object } as const;
-        yield* SILENT;
+        await once(steps, 'never');
       },
     }),
   });

@@ -39,6 +39,8 @@ const SAMPLES: { readonly [Code in FindingCode]: readonly FactsOf<Code>[] } = {
   health_unknown: [unexplained],
   signal_unknown: [unexplained],
   never_met: [{ ring, who: two }],
+  turned_off: [undefined],
+  gateway_retired: ['node-1'],
   pods_waiting: [
     [{ pod: 'traces/tempo-3', node: 'n3', gateway: 'Missing' }],
     [{ pod: 'traces/tempo-3', node: 'n3', gateway: 'Running', stuck: 'ImagePullBackOff' }],

@@ -15,7 +15,7 @@ import { changed } from '../../control/fence/state-kit.ts';
 import { requireTools } from '../../lab/tools.ts';
 import { lacks, matches } from '../../matches.ts';
 import { until } from '../../proxy/sockets.ts';
-import { fenceOf, gatewayState, podState } from '../admin/gateway-state.ts';
+import { fenceOf, gatewayState, offGateway, podState } from '../admin/gateway-state.ts';
 import { heldGateway, heldSidecar, serve } from '../admin/held.ts';
 import { processOf, processWith } from '../admin/helpers.ts';
 import { fedFence } from '../admin/overview/fed-fence.ts';
@@ -426,6 +426,14 @@ t.test('a gateway shows its pods, also before it has a ring', { skip }, async (t
   await page.keyboard.press('Enter');
   await sees('.advance', /Refused by 2 of 2 fences:\sdefault\/a: .*\sdefault\/c: accept is not safe/);
   await audit('gateway');
+});
+
+t.test('a gateway that is off says how to turn it on, and misses no leader', { skip }, async (t) => {
+  const { sees, occurrences, audit } = await open(t, await serve(t, offGateway('off')));
+  await sees('h1', 'Ringfence is off');
+  await sees('#pods tr', /default\/a.*skipped/);
+  t.strictSame([await occurrences('kubectl ringfence on'), await occurrences('leader')], [1, 0]);
+  await audit('off');
 });
 
 t.test('that fences were away is said once, and missing marks stand beside the step', { skip }, async (t) => {

@@ -148,15 +148,20 @@ function parse(text: string): unknown {
   }
 }
 
+/** The process has no fence that the flags select. */
+export class NoFenceError extends CliError {
+  override readonly name = 'NoFenceError';
+  constructor(lines: readonly string[]) {
+    super(EXIT.failure, lines);
+  }
+}
+
 export function noSuchFence(fence: string, names: readonly string[]): CliError {
-  return new CliError(EXIT.failure, [oneLine(`ringfence: no fence named ${fence}; known fences: ${names.join(', ')}`)]);
+  return new NoFenceError([oneLine(`ringfence: no fence named ${fence}; known fences: ${names.join(', ')}`)]);
 }
 
 /** `rings` holds the existing ring names, as the API shows them. `notes` are extra lines for the error. */
 export function noSuchRing(ring: string, rings: readonly string[], notes: readonly string[] = []): CliError {
   const names = [...new Set(rings)].join(', ') || 'none';
-  return new CliError(EXIT.failure, [
-    oneLine(`ringfence: no ring named ${ring} here; known rings: ${names}`),
-    ...notes,
-  ]);
+  return new NoFenceError([oneLine(`ringfence: no ring named ${ring} here; known rings: ${names}`), ...notes]);
 }

@@ -4,7 +4,7 @@ import { CliError, EXIT, oneLine } from '../../../base/process/exit.ts';
 import type { StepOrder } from '../../../control/adoption/manual-step.ts';
 import type { Adoption, AdoptionMember, BriefFence } from '../../../control/api/adoption.ts';
 import { evidenceOf, isComplete } from '../../../control/api/read.ts';
-import { noSuchRing } from '../client/admin.ts';
+import { NoFenceError, noSuchRing } from '../client/admin.ts';
 import { adoptionPath, askAdoption, informedFirst, invalidAdoption, memberNameOf } from '../client/adoption.ts';
 import { findRing, type GatewayAt, listGateways, type RingChoice, reportedGateways } from '../client/other-gateways.ts';
 
@@ -92,7 +92,10 @@ export async function fleetOf(flags: FleetFlags): Promise<FleetRing> {
   const [first] = meant;
   const rings = fences.map(({ cluster }) => cluster);
   if (first === undefined && ring !== undefined) throw noSuchRing(ring, rings);
-  if (first === undefined) throw new CliError(EXIT.failure, [oneLine(`ringfence: no fence named ${only}`)]);
+  if (first === undefined)
+    throw new NoFenceError([
+      oneLine(`ringfence: ${only === undefined ? 'this process has no fence yet' : `no fence named ${only}`}`),
+    ]);
   if (meant.some((fence) => requestKeyOf(fence) !== requestKeyOf(first))) {
     const names = [...new Set(rings)].join(', ');
     throw new CliError(EXIT.failure, [

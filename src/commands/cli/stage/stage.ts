@@ -10,8 +10,9 @@ import { STAGES, type Stage } from '../../../core/policy/stage.ts';
 import { parseDuration } from '../../../inputs/config/units.ts';
 import type { WriteToken } from '../../../report/admin/auth.ts';
 import type { AdminCall } from '../client/admin.ts';
-import { AdminRefusal, callAdmin, noSuchFence, noSuchRing } from '../client/admin.ts';
+import { AdminRefusal, callAdmin, NoFenceError, noSuchFence, noSuchRing } from '../client/admin.ts';
 import { askBriefAdoption, invalidAdoption } from '../client/adoption.ts';
+import { explainMissingFence } from '../client/off.ts';
 import { readFenceResults } from '../client/stage-results.ts';
 import { type CheckedStep, type CheckStep, isStarting } from './checked-step.ts';
 import { dryRunStage } from './dry-run.ts';
@@ -50,6 +51,14 @@ export async function setStage(name: string, flags: StageFlags): Promise<number>
     throw new CliError(EXIT.usage, [
       'ringfence: --json needs --fleet, and cannot be combined with --wait or --dry-run',
     ]);
+  try {
+    return await runStage(stage, flags);
+  } catch (error) {
+    throw await explainMissingFence(error, flags);
+  }
+}
+
+async function runStage(stage: Stage, flags: StageFlags): Promise<number> {
   const check: CheckStep = (step) => (flags.fleet === true ? checkFleet(step, flags) : checkHere(step, flags));
   if (flags.wait !== undefined) return waitForStage(stage, { check, timeoutMs: waitMs(flags) });
   if (flags.dryRun === true) return dryRunStage(stage, check);
@@ -126,7 +135,7 @@ async function ringKeyAt({ admin, token, ring, fence }: StageFlags): Promise<str
       fence,
       fences.map(({ name }) => name),
     );
-  if (found === undefined) throw new CliError(EXIT.failure, ['ringfence: this process has no fence yet']);
+  if (found === undefined) throw new NoFenceError(['ringfence: this process has no fence yet']);
   if (others.every(({ cluster }) => cluster === found.cluster)) return requestKeyOf(found);
   const names = [...new Set(rings)].join(', ');
   throw new CliError(EXIT.failure, [

@@ -6,6 +6,7 @@ import { rowOf } from '../../../report/findings/finding.ts';
 import { isBroken } from '../../../report/findings/row.ts';
 import { isFailing } from '../../../report/page/signal-text.ts';
 import { clusterRows } from '../client/cluster.ts';
+import { isOffOrRetired } from '../client/off.ts';
 import { askOverview, type Choice, chosenRings } from '../client/overview.ts';
 import { signalsOf } from '../client/signals.ts';
 import type { StatusFlags } from './status.ts';
@@ -25,6 +26,7 @@ interface FleetResult {
 
 /** `overview` is undefined if the fence did not return one. */
 export function exitCodeOf(overview: Overview | undefined, choice: Choice, fleet: FleetResult = {}): number {
+  if (overview !== undefined && isOffOrRetired(overview)) return STATUS_EXIT.problem;
   const detailed = [...chosenRings(overview, choice), ...(fleet.rings ?? [])];
   const rings = [...detailed, ...(choice.fence === undefined ? clusterRows(overview, choice.ring) : [])];
   const failing = rings.flatMap(signalsOf).filter(isFailing);

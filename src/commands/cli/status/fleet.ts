@@ -14,6 +14,7 @@ import { type AdminCall, noSuchRing, withRecheck } from '../client/admin.ts';
 import { adoptionPath, askAdoption, askBriefAdoption } from '../client/adoption.ts';
 import { clusterRows, remoteRingLines } from '../client/cluster.ts';
 import { handoverLines } from '../client/handover.ts';
+import { isOffOrRetired } from '../client/off.ts';
 import { askOtherGateways, fencesOf, type GatewayFences } from '../client/other-gateways.ts';
 import { askOverview, chosenRings, chosenVerdict, sentenceOf } from '../client/overview.ts';
 import { signalFields } from '../client/signals.ts';
@@ -22,6 +23,7 @@ import { exitCodeOf, hasInvalidPart } from './exit-code.ts';
 import { printReport, readinessTone, stepLines } from './findings.ts';
 import { overviewOfFleet, ringOfFleet } from './fleet-health.ts';
 import { printJson } from './json.ts';
+import { printOff } from './off.ts';
 import type { StatusFlags } from './status.ts';
 import { awayLines, summaryParts } from './summary.ts';
 
@@ -36,10 +38,14 @@ const NAME_WIDTH = 8;
  */
 export async function printFleet(flags: StatusFlags): Promise<number> {
   const { admin, token, fence: only, ring } = flags;
-  if (flags.json !== true && only === undefined) {
-    const { node, fences } = await askBriefAdoption({ admin, token });
-    if (node !== undefined) return printRings(flags, { admin, fences }, node);
+  const brief = await askBriefAdoption({ admin, token });
+  const atGateway = brief.node === undefined ? undefined : await askOverview(admin, token);
+  if (atGateway !== undefined && isOffOrRetired(atGateway)) {
+    printOff(brief, atGateway, flags);
+    return flags.exitCode === true ? exitCodeOf(atGateway, flags) : EXIT.ok;
   }
+  if (brief.node !== undefined && flags.json !== true && only === undefined)
+    return printRings(flags, { admin, fences: brief.fences }, brief.node);
   const adoption = await askAdoption({ admin, token, path: withRecheck(adoptionPath(only)) });
   const all = adoption.fences.filter(({ name }) => only === undefined || name === only);
   if (all.length === 0) throw new CliError(EXIT.failure, [oneLine(`ringfence: no fence named ${only}`)]);

@@ -15,12 +15,14 @@ import { callAdmin, noSuchFence, noSuchRing, withRecheck } from '../client/admin
 import { clusterLines, clusterRows, remoteRingLines, remoteRings, remoteSignalParts } from '../client/cluster.ts';
 import { gatewayProblems } from '../client/findings.ts';
 import { handoverLines } from '../client/handover.ts';
+import { isOffOrRetired } from '../client/off.ts';
 import { askOverview, chosenRings, chosenVerdict } from '../client/overview.ts';
 import { signalFields } from '../client/signals.ts';
 import { fenceLines } from './fence.ts';
 import { printReport } from './findings.ts';
 import { gatewayParts, nodeHeading, podParts } from './gateway.ts';
 import { printJson } from './json.ts';
+import { printOff } from './off.ts';
 import { awayLines, summaryParts } from './summary.ts';
 
 /** The summary shows at most MEMBERS_MAX members, and at most `POD_LINES.max` pods in each list of pods. */
@@ -44,6 +46,10 @@ export async function printStatus(flags: StatusFlags): Promise<number> {
   const status = readResponse(statusResponseSchema, body);
   if (status === undefined) throw new CliError(EXIT.failure, ["ringfence: the response is not a fence's status"]);
   const overview = await askOverview(flags.admin, flags.token);
+  if (overview !== undefined && isOffOrRetired(overview)) {
+    printOff(status, overview, flags);
+    return EXIT.ok;
+  }
   const verdict = chosenVerdict(overview, flags);
   const [elsewhere] = verdict === undefined ? remoteRings(overview, flags) : [];
   if (flags.json === true) {

@@ -15,6 +15,7 @@ import { withoutFigures } from '../../../report/findings/released.ts';
 import { needsAttention, textBesideSignals } from '../../../report/page/signal-text.ts';
 import type { Update } from '../client/events.ts';
 import { findingsAt } from '../client/findings.ts';
+import { isOffOrRetired } from '../client/off.ts';
 import { aliveMembersText, belongsText, headOf, sentenceOf } from '../client/overview.ts';
 import { signalsOf, signalTexts, type WithSignals } from '../client/signals.ts';
 import { awayText, obstacleSubject, podText, rejectionText } from './lists.ts';
@@ -68,11 +69,13 @@ function versionOf(fact: Fact | undefined): string | undefined {
   return fact === undefined ? undefined : (fact.version ?? draw(fact.text));
 }
 
-function factsOf({ verdict, rings, gateway, away }: Overview): Fact[] {
+function factsOf(overview: Overview): Fact[] {
+  const { verdict, rings, gateway, away } = overview;
+  const headline = isOffOrRetired(overview) ? sentenceOf(verdict) : headOf(verdict);
   const ofRings = rings.flatMap((ring) => inRing(ring.id, ringFacts(ring)));
   const elsewhere = (gateway?.cluster?.rings.rows ?? []).filter(({ id }) => !rings.some((ring) => ring.id === id));
   const facts = [
-    ...(rings.length === 1 && elsewhere.length === 0 ? [] : [{ key: 'verdict', text: headOf(verdict) }]),
+    ...(rings.length === 1 && elsewhere.length === 0 ? [] : [{ key: 'verdict', text: headline }]),
     ...elsewhere.map(({ id, verdict }) => ({ key: `elsewhere ${id}`, text: [`${id}: `, headOf(verdict)] })),
     ...elsewhere.flatMap((ring) => inRing(ring.id, signalFacts(ring, ''))),
     ...ofRings,

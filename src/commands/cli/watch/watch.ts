@@ -9,6 +9,7 @@ import type { WriteToken } from '../../../report/admin/auth.ts';
 import type { Overview } from '../../../report/admin/overview/model.ts';
 import { noSuchFence, noSuchRing } from '../client/admin.ts';
 import { followEvents, type Update } from '../client/events.ts';
+import { isOffOrRetired } from '../client/off.ts';
 import { type Choice, chosenRings } from '../client/overview.ts';
 import { printChanges } from './changes.ts';
 import { showLive } from './live.ts';
@@ -44,11 +45,12 @@ async function* chosenUpdates(all: AsyncIterable<Update>, choice: Choice): Async
       continue;
     }
     const rings = chosenRings(update.overview, choice);
-    if (isFirst && rings.length === 0) throw notFound(update.overview, choice);
+    const isOff = isOffOrRetired(update.overview);
+    if (isFirst && rings.length === 0 && !isOff) throw notFound(update.overview, choice);
     isFirst = false;
     const head = `${choice.fence ?? choice.ring} no longer has a fence here`;
     const verdict = rings[0]?.verdict ?? { kind: 'unsure', head, text: '', short: '' };
-    yield { ...update, overview: { ...update.overview, verdict, rings } };
+    yield isOff ? update : { ...update, overview: { ...update.overview, verdict, rings } };
   }
 }
 

@@ -22,7 +22,7 @@ import { time } from '../http.ts';
 import type { ProcessState } from '../state.ts';
 import { clusterProblems } from './cluster.ts';
 import { aboutFindings } from './findings.ts';
-import type { DowntimeOverview, GatewayOverview, PodRow, RingOverview } from './model.ts';
+import type { DowntimeOverview, GatewayOverview, PodRow, RingOverview, Verdict } from './model.ts';
 
 /** The maximum number of pods listed. By default, Kubernetes allows 110 pods per node. */
 const PODS_MAX = 256;
@@ -110,12 +110,13 @@ function admittedAddresses({ config, adoption }: FenceState): string[] {
   return rules.length === 0 ? ['any'] : rules;
 }
 
-export function aboutGateway(gateway: GatewayState, state: ProcessState): GatewayOverview {
+/** `said` is the verdict above the gateway's section, which does not repeat it. */
+export function aboutGateway(gateway: GatewayState, state: ProcessState, said?: Verdict): GatewayOverview {
   const isWell = (pod: PodRow) => Number(pod.state === 'fenced' && pod.problems.length === 0);
   const pods = podsStatus(gateway.pods(), state).sort((a, b) => isWell(a) - isWell(b) || compareText(a.name, b.name));
   const counts = { fenced: 0, waiting: 0, alone: 0 };
   for (const pod of pods) counts[pod.state]++;
-  const own = aboutFindings(processFindings(state));
+  const own = aboutFindings(processFindings(state), said);
   const ofCluster = clusterProblems(gateway);
   return {
     node: gateway.node,

@@ -4,7 +4,7 @@ import type { FenceState } from '../../../control/fence/state.ts';
 import { countAlive } from '../../../control/ring/members.ts';
 import { escapeText } from '../../../core/protocol/codec/text.ts';
 import type { Endpoint } from '../../../proxy/contract.ts';
-import { processFindings, ringHealth, withCluster } from '../../findings/of-process.ts';
+import { offFindings, processFindings, ringHealth, withCluster } from '../../findings/of-process.ts';
 import { type RingReading, readingOf } from '../../findings/reading.ts';
 import { shortName, some } from '../../findings/words.ts';
 import { processFactsOf } from '../../handover/without-leader.ts';
@@ -26,7 +26,7 @@ import { mergeOf } from './merge.ts';
 import type { Overview, RingOverview, Story } from './model.ts';
 import { type CommandTarget, rolloutOf } from './rollout.ts';
 import { tablesOf } from './tables.ts';
-import { overallVerdict, ringVerdict, worstRing } from './verdict.ts';
+import { headlineOf, overallVerdict, ringVerdict, worstRing } from './verdict.ts';
 
 /**
  * The maximum number of member rows. `ring` is the limit per ring. `all` is the limit for the whole overview, and is
@@ -45,6 +45,8 @@ export async function overviewOf(
   state: ProcessState,
   { admin, takesToken, story }: OverviewOptions,
 ): Promise<Overview> {
+  const off = offOverviewOf(state, takesToken);
+  if (off !== undefined) return off;
   const target = { admin, takesToken, isGateway: state.gateway !== undefined, fences: state.fences.length };
   const local = state.rings.list();
   const rowsMax = Math.min(ROWS_MAX.ring, Math.floor(ROWS_MAX.all / local.length));
@@ -71,6 +73,23 @@ export async function overviewOf(
     away: aboutAbsences(state.fences),
     takesToken,
     ...(story === undefined ? {} : { story }),
+  };
+}
+
+/** It omits the fences that have yet to stop, because their verdicts and advice no longer apply. */
+function offOverviewOf(state: ProcessState, takesToken: boolean): Overview | undefined {
+  const findings = offFindings(state.gateway);
+  if (state.gateway === undefined || findings.length === 0) return undefined;
+  const verdict = headlineOf(findings);
+  return {
+    version: state.version,
+    title: titleOf(state, []),
+    verdict,
+    rings: [],
+    worst: null,
+    gateway: aboutGateway(state.gateway, state, verdict),
+    away: null,
+    takesToken,
   };
 }
 
