@@ -979,9 +979,6 @@ metadata:
     app.kubernetes.io/name: ringfence
     app.kubernetes.io/instance: ringfence
     app.kubernetes.io/version: "0.5.0"
-  annotations:
-    # Argo CD prunes without the pre-delete hook, and before version 3.3 also deletes without it. The nftables rules would stay in the pods, so Argo CD must ask for confirmation.
-    argocd.argoproj.io/sync-options: Prune=confirm,Delete=confirm
 spec:
   selector:
     matchLabels:

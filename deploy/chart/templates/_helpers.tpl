@@ -28,39 +28,32 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end }}
 {{- end }}
 
-{{- define "ringfence.remover" -}}
-app.kubernetes.io/name: ringfence-remover
-app.kubernetes.io/instance: {{ include "ringfence.name" . }}
-{{- end }}
-
-{{/* Selects the pods of the uninstall Jobs. */}}
-{{- define "ringfence.hook-selector" -}}
-ringfence.dev/uninstall-hook: "true"
-app.kubernetes.io/instance: {{ include "ringfence.name" . }}
-{{- end }}
-
 {{/* Empty if the chart is rendered without a cluster, as by `helm template` and Argo CD. */}}
 {{- define "ringfence.has-cluster" -}}
 {{ if lookup "v1" "Namespace" "" "default" }}true{{ end }}
 {{- end }}
 
-{{/* The name of the ConfigMap in remove-gate.yaml. Empty if Helm itself runs the hooks, in the order of their weights. */}}
-{{- define "ringfence.remove-gate" -}}
-{{ if and (include "ringfence.creates-rbac" .) (not (include "ringfence.has-cluster" .)) }}{{ include "ringfence.name" . }}-remove-gate{{ end }}
+{{/*
+Whether to render the uninstall hook. Without a cluster, the output may go to `kubectl apply`, which would run the hook at once.
+The hook needs an account of its own, because Helm has deleted the gateways' account by then.
+*/}}
+{{- define "ringfence.has-hook" -}}
+{{ if and (include "ringfence.has-gateway" .) (include "ringfence.has-cluster" .) (include "ringfence.creates-rbac" .) (include "ringfence.creates-service-accounts" .) }}true{{ end }}
 {{- end }}
 
-{{/* A shell command that waits until the gate opens. Without the ConfigMap, it does not wait. */}}
-{{- define "ringfence.remove-gate.wait" -}}
-while [ -e /run/ringfence-gate/closed ]; do sleep 1; done
+{{/* The metadata of the uninstall hook's objects, apart from the Job. */}}
+{{- define "ringfence.hook-metadata" -}}
+name: {{ include "ringfence.name" . }}-uninstall
+labels: {{- include "ringfence.hook-labels" . | nindent 2 }}
+  {{- include "ringfence.common-labels" . | nindent 2 }}
+annotations:
+  helm.sh/hook: post-delete
+  helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 {{- end }}
 
-{{- define "ringfence.remove-gate.mount" -}}
-- { name: gate, mountPath: /run/ringfence-gate, readOnly: true }
-{{- end }}
-
-{{- define "ringfence.remove-gate.volume" -}}
-- name: gate
-  configMap: { name: {{ include "ringfence.remove-gate" . | quote }}, optional: true }
+{{- define "ringfence.hook-labels" -}}
+app.kubernetes.io/name: ringfence-remover
+app.kubernetes.io/instance: {{ include "ringfence.name" . }}
 {{- end }}
 
 {{/* Empty with gateway.enabled=false. */}}

@@ -1,7 +1,7 @@
 {{/* The labels of gateways and hook pods: the user's labels, and those that disable mesh injection. A mesh's proxy would cut gateways off from each other, and keep a Job from completing. */}}
 {{- define "ringfence.pod-labels" -}}
 {{- $noMesh := dict "sidecar.istio.io/inject" "false" "istio.io/dataplane-mode" "none" "kuma.io/sidecar-injection" "disabled" }}
-{{- $reserved := concat (include "ringfence.own-labels" . | fromYaml | keys) (list "ringfence.dev/finds-members" "ringfence.dev/known-apps" "ringfence.dev/uninstall-hook" "pod-template-generation") }}
+{{- $reserved := concat (include "ringfence.own-labels" . | fromYaml | keys) (list "ringfence.dev/finds-members" "ringfence.dev/known-apps" "pod-template-generation") }}
 {{- $common := include "ringfence.add-entries" (dict "name" "commonLabels" "written" .Values.commonLabels "own" (deepCopy $noMesh) "reserved" $reserved) | fromYaml }}
 {{- $labels := include "ringfence.add-entries" (dict "name" "podLabels" "written" .Values.podLabels "own" $noMesh "reserved" $reserved) | fromYaml }}
 {{- include "ringfence.override-labels" (list $common $labels) }}

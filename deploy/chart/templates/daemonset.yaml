@@ -10,9 +10,6 @@ metadata:
   name: {{ include "ringfence.name" . }}
   namespace: {{ .Release.Namespace }}
   labels: {{- include "ringfence.labels" . | nindent 4 }}
-  annotations:
-    # Argo CD prunes without the pre-delete hook, and before version 3.3 also deletes without it. The nftables rules would stay in the pods, so Argo CD must ask for confirmation.
-    argocd.argoproj.io/sync-options: Prune=confirm,Delete=confirm
 spec:
   selector:
     matchLabels: {{- include "ringfence.selector" . | nindent 6 }}

@@ -5,7 +5,6 @@ A policy that has egress rules also denies all other egress, so these are separa
 {{- if .Values.networkPolicy.defaultDeny }}
 {{- $name := include "ringfence.name" . }}
 {{- $gateways := dict "podSelector" (dict "matchLabels" (include "ringfence.selector" . | fromYaml)) }}
-{{- $hooks := dict "podSelector" (dict "matchLabels" (include "ringfence.hook-selector" . | fromYaml)) }}
 {{- $admin := list (dict "port" 9746) }}
 
 {{- /*
@@ -37,7 +36,7 @@ spec:
   policyTypes: [Ingress, Egress]
   ingress:
     - ports: {{ toJson $admin }}
-      from: {{ concat (list $gateways $hooks) .Values.networkPolicy.from | toJson }}
+      from: {{ concat (list $gateways) .Values.networkPolicy.from | toJson }}
   egress:
     - {{ toJson $toApiServer }}
     # Other gateways, and for `ringfence stage --fleet` the fences in member pods. Members have no common label.
@@ -47,20 +46,20 @@ spec:
     {{- range ternary (list 53 5353) (list 53) (not (empty (include "ringfence.is-openshift" .))) }}
     - ports: [{ port: {{ . }}, protocol: UDP }, { port: {{ . }}, protocol: TCP }]
     {{- end }}
+{{- end }}
+
+{{- if include "ringfence.has-hook" . }}
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
-metadata:
-  name: {{ $name }}-uninstall-allow
+metadata: {{- include "ringfence.hook-metadata" . | nindent 2 }}
   namespace: {{ .Release.Namespace | quote }}
-  labels: {{- include "ringfence.labels" . | nindent 4 }}
 spec:
-  podSelector: {{ toJson $hooks.podSelector }}
+  podSelector:
+    matchLabels: {{- include "ringfence.hook-labels" . | nindent 6 }}
   policyTypes: [Egress]
   egress:
     - {{ toJson $toApiServer }}
-    - ports: {{ toJson $admin }}
-      to: [{{ toJson $gateways }}]
 {{- end }}
 
 {{- if include "ringfence.has-webhook" . }}

@@ -14,7 +14,7 @@ spec:
       {{- with .Values.networkPolicy.from }}
       from:
         {{- toYaml . | nindent 8 }}
-        # The job that runs before the gateways are removed.
+        # The other gateways.
         - podSelector: { matchLabels: { app.kubernetes.io/instance: {{ include "ringfence.name" $ }} } }
       {{- end }}
 {{- end }}

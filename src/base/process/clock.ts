@@ -53,6 +53,10 @@ export function timeoutSignal(clock: Clock, delayMs: number): AbortSignal {
   return controller.signal;
 }
 
+export function sleep(clock: Clock, delayMs: number): Promise<void> {
+  return new Promise((resolve) => clock.after(delayMs, resolve));
+}
+
 /** Resolves to the result of `work`, or to undefined if it takes longer than `delayMs`. */
 export async function within<T>(clock: Clock, delayMs: number, work: Promise<T>): Promise<T | undefined> {
   let cancel = (): void => {};

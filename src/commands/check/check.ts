@@ -22,14 +22,14 @@ import { readStatus } from '../../modes/leader/status.ts';
 import { withDeadline } from './deadline.ts';
 import { fencedStages } from './fenced-stages.ts';
 import { type GatewayFit, judgeFit, readNode } from './gateway-fit.ts';
-import { findGoneGateways } from './gone-gateways.ts';
+import { findGoneGateways, type Removal, removalOf } from './gone-gateways.ts';
 import { readHashRings } from './hash-rings.ts';
 import type { HashRings } from './instances.ts';
 import { lookUpOtherPods } from './other-pods.ts';
 import { PodClient } from './pod-client.ts';
 import type { PortForwarder } from './port-forward.ts';
 import { MemberReader } from './read-members.ts';
-import { INSTALLATIONS, type Removal, removalOf } from './removal.ts';
+import { INSTALLATIONS } from './recorded-installation.ts';
 import { peerKey, podPortsOf } from './rings.ts';
 import { readLeases, sortByAge } from './status-age.ts';
 import { findStrays, sortStrays } from './strays.ts';
@@ -84,7 +84,9 @@ export interface CheckReport {
   readonly unread: readonly string[];
   readonly gateway: GatewayFit;
   readonly pendingGateways: readonly PendingGateway[];
-  /** Set if no gateway runs any more, but gateways have left their kernel rules behind. */
+  /** Whether a GossipRing says that Ringfence is off. */
+  readonly isOff: boolean;
+  /** Set if no gateway runs any more, and gateways may have left their kernel rules behind. */
   readonly removal: Removal | null;
 }
 
@@ -135,8 +137,10 @@ export async function checkCluster(options: CheckOptions): Promise<CheckReport> 
   const reader = new MemberReader(client, options.onProgress);
   const { readings } = reader;
   const statuses = objects.flatMap(({ status }) => readStatus(status) ?? []);
-  const leases = gateways && statuses.length > 0 ? await readLeases(api, gateways, clock) : undefined;
-  const { trusted, outdated, unknown } = sortByAge(statuses, leases);
+  // No leader maintains the others, so the Lease says nothing about them.
+  const maintained = statuses.filter(({ verdict }) => verdict !== 'Off' && verdict !== 'Uninstalled');
+  const leases = gateways && maintained.length > 0 ? await readLeases(api, gateways, clock) : undefined;
+  const { trusted, outdated, unknown } = sortByAge(maintained, leases);
   unread.push(...unknown);
   const stages = fencedStages(selected, trusted, gateways ?? []);
   const gone = findGoneGateways({ rings: selected, statuses, gateways, hasBinding: installation !== undefined });
@@ -183,8 +187,7 @@ export async function checkCluster(options: CheckOptions): Promise<CheckReport> 
     unread: unread.sort(),
     gateway: judgeFit({ rings: selected, nodes, namespaces, isInstalled, target, chart }),
     pendingGateways: pendingGateways(gateways ?? []),
-    // The removal procedure deletes the nftables rules of every Ringfence installation. The check therefore offers it
-    // only when no gateway is running.
-    removal: hasNoGateway && gone.size > 0 ? removalOf(installation, nodes ?? [], kubectl) : null,
+    isOff: statuses.some(({ verdict }) => verdict === 'Off'),
+    removal: hasNoGateway && gone.size > 0 ? removalOf(installation, kubectl) : null,
   };
 }

@@ -1,6 +1,6 @@
 /**
  * Connects to the user's cluster. All requests go through `kubectl proxy`, because kubectl handles contexts and
- * credential plugins. Only this user can reach the proxy, and it rejects writes.
+ * credential plugins. Only this user can reach the proxy, and by default it rejects writes.
  */
 
 import { randomBytes } from 'node:crypto';
@@ -12,9 +12,9 @@ import { CliError, EXIT, oneLine } from '../../base/process/exit.ts';
 import {
   type ApiSettings,
   createApi,
-  type KubernetesApi,
   type PageReader,
   settingsInPod,
+  type WritableApi,
 } from '../../inputs/kubernetes/api.ts';
 import { KUBECTL_MAX_MS, type Kubectl, spawnKubectl } from './kubectl.ts';
 import { overridesCluster, type Target } from './target.ts';
@@ -23,18 +23,23 @@ import { overridesCluster, type Target } from './target.ts';
 export const PROXY_URL = /http:\/\/(localhost|127\.0\.0\.1:\d+\/[0-9a-f]{32})/;
 
 /** Rancher and others serve the API under a path prefix, which the proxy drops unless --append-server-path is set. */
-const PROXY_FLAGS = ['--reject-methods=^(POST|PUT|PATCH|DELETE|CONNECT)$', '--append-server-path'];
+const SERVER_PATH_FLAG = '--append-server-path';
+const READ_ONLY_FLAG = '--reject-methods=^(POST|PUT|PATCH|DELETE|CONNECT)$';
 
 const VERSION_LIMITS = { maxMs: KUBECTL_MAX_MS, maxBytes: 64 * 1024 };
 
 export interface ApiConnection {
   /** Undefined in a pod, where kubectl needs no kubeconfig, and if flags override the context's cluster. */
   readonly context: string | undefined;
-  readonly api: KubernetesApi & PageReader;
+  readonly api: WritableApi & PageReader;
 }
 
 /** Starts the proxy, which stops when this process exits. Rejects with a CliError. */
-export async function connect(target: Target, platform: NodeJS.Platform = process.platform): Promise<ApiConnection> {
+export async function connect(
+  target: Target,
+  platform: NodeJS.Platform = process.platform,
+  { isWritable = false } = {},
+): Promise<ApiConnection> {
   if (!overridesCluster(target)) await needKubeconfig(target);
   // If the kubeconfig is bad or the login fails, `kubectl proxy` only returns 500. Run an ordinary kubectl command
   // first, because that prints an explanation.
@@ -42,7 +47,8 @@ export async function connect(target: Target, platform: NodeJS.Platform = proces
   login.stderr.show();
   await firstOutput(login, 'reach the cluster', { isErrorShown: true });
   const context = await contextOf(target);
-  const api = createApi(await (platform === 'win32' ? proxyOnPort(target) : proxyOnSocket(target)), SYSTEM_CLOCK);
+  const flags = isWritable ? [SERVER_PATH_FLAG] : [READ_ONLY_FLAG, SERVER_PATH_FLAG];
+  const api = createApi(await (platform === 'win32' ? proxyOnPort : proxyOnSocket)(target, flags), SYSTEM_CLOCK);
   // A login plugin that caches nothing prompts again at the proxy's first request. Get that over with now, because the
   // check's own requests have short timeouts, and its progress line would erase the prompt. They also report any error.
   await api.page('/version', VERSION_LIMITS, new AbortController().signal).catch(() => {});
@@ -56,11 +62,11 @@ async function contextOf(target: Target): Promise<string | undefined> {
   return (await current.catch(() => undefined))?.trim();
 }
 
-async function proxyOnSocket(target: Target): Promise<ApiSettings> {
+async function proxyOnSocket(target: Target, flags: readonly string[]): Promise<ApiSettings> {
   const directory = mkdtempSync(join(tmpdir(), 'ringfence-'));
   process.once('exit', () => rmSync(directory, { recursive: true, force: true }));
   const socketPath = join(directory, 'api');
-  await startProxy(target, [`--unix-socket=${socketPath}`]);
+  await startProxy(target, [`--unix-socket=${socketPath}`, ...flags]);
   return { server: 'http://localhost', socketPath };
 }
 
@@ -68,16 +74,16 @@ async function proxyOnSocket(target: Target): Promise<ApiSettings> {
  * On Windows, Node.js can connect only to named pipes, and kubectl can listen only on Unix sockets. So the proxy uses a
  * loopback port there. Other users can connect to that port, but they do not know the random path that it serves.
  */
-async function proxyOnPort(target: Target): Promise<ApiSettings> {
+async function proxyOnPort(target: Target, flags: readonly string[]): Promise<ApiSettings> {
   const path = `/${randomBytes(16).toString('hex')}`;
-  const started = await startProxy(target, ['--address=127.0.0.1', '--port=0', `--api-prefix=${path}/`]);
+  const started = await startProxy(target, ['--address=127.0.0.1', '--port=0', `--api-prefix=${path}/`, ...flags]);
   const [address] = /127\.0\.0\.1:\d+/.exec(started) ?? [];
   if (address === undefined) throw failure(`kubectl did not report the port of its proxy: ${started}`);
   return { server: `http://${address}${path}` };
 }
 
-function startProxy(target: Target, listenFlags: readonly string[]): Promise<string> {
-  return firstOutput(spawnKubectl(target, ['proxy', ...listenFlags, ...PROXY_FLAGS]), 'start its proxy');
+function startProxy(target: Target, flags: readonly string[]): Promise<string> {
+  return firstOutput(spawnKubectl(target, ['proxy', ...flags]), 'start its proxy');
 }
 
 /**

@@ -1,8 +1,7 @@
 /**
- * Finds rings that have lost their gateways but still have the gateways' nftables rules. The check cannot see these
- * rules, so it infers them. `helm uninstall` removes the rules, clears the status of the GossipRings, and deletes the
- * chart's ClusterRoleBinding. If a status or the binding remains, the rules are therefore assumed to remain too. No
- * I/O.
+ * Finds rings that have lost their gateways, and may still have the gateways' nftables rules. The check cannot see these
+ * rules. `helm uninstall` removes them, clears the GossipRings, and deletes the chart's ClusterRoleBinding. After any
+ * other removal, they remain on each node whose gateway was not running. No I/O.
  */
 import { ringIdOf } from '../../inputs/config/resolve.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
@@ -10,6 +9,7 @@ import { RELEASE_LABEL } from '../../modes/gateway/known-apps.ts';
 import type { RingSurvey } from '../../modes/gateway/survey.ts';
 import type { RingStatus } from '../../modes/leader/status.ts';
 import { type CheckFinding, findingOf } from './finding.ts';
+import type { RecordedInstallation } from './recorded-installation.ts';
 import { someOf } from './some-of.ts';
 
 export interface GatewayFacts {
@@ -21,10 +21,24 @@ export interface GatewayFacts {
   readonly hasBinding: boolean;
 }
 
-const WITHOUT_OBJECT: CheckFinding = findingOf(
+const MAY_HAVE_RULES: CheckFinding = findingOf(
   'protection_unknown',
-  'No gateway is running, but the chart was not uninstalled. If gateways protected this ring, their nftables rules are still in place, and may block new members.',
+  'The gateways were deleted without helm uninstall. If one was not running at that time, its nftables rules are still in place, and may block new members.',
 );
+
+export interface Removal {
+  /** What the user should know before running the command. */
+  readonly notes: readonly string[];
+  readonly command: string;
+}
+
+/** `kubectl` is the start of a kubectl command. */
+export function removalOf(installation: RecordedInstallation | undefined, kubectl: string): Removal {
+  const command = `${kubectl.replace('kubectl', 'kubectl ringfence')} off`;
+  if (installation?.image !== undefined) return { notes: [], command };
+  const note = `The gateways' image is not recorded. Export it, with its tag, as RINGFENCE_IMAGE. To look for it in the nodes' image lists, run: ${kubectl} get nodes -o yaml | grep ringfence`;
+  return { notes: [note], command: `${command} --image "$RINGFENCE_IMAGE"` };
+}
 
 /**
  * Returns a finding for each ring that may have lost its gateways, keyed by ring name. The gateways may have used a
@@ -38,10 +52,15 @@ export function findGoneGateways({
   hasBinding,
 }: GatewayFacts): ReadonlyMap<string, CheckFinding> {
   const findings = new Map<string, CheckFinding>();
-  if (hasBinding && gateways?.length === 0) for (const { cluster } of rings) findings.set(cluster, WITHOUT_OBJECT);
+  if (hasBinding && gateways?.length === 0) for (const { cluster } of rings) findings.set(cluster, MAY_HAVE_RULES);
   for (const status of statuses) {
-    if (status.ring === undefined || status.stage === undefined) continue;
+    if (status.ring === undefined) continue;
     const ring = rings.find((one) => ringIdOf(one) === status.ring);
+    // `kubectl ringfence off` has dealt with the rules, or has said where it could not.
+    if (ring !== undefined && status.verdict === 'Off') findings.delete(ring.cluster);
+    if (ring !== undefined && status.verdict === 'Uninstalled' && gateways?.length === 0)
+      findings.set(ring.cluster, MAY_HAVE_RULES);
+    if (status.stage === undefined) continue;
     const finding = judgeRing(status, ring, gateways);
     if (finding !== undefined) findings.set(ring?.cluster ?? status.ring, finding);
   }
@@ -65,8 +84,9 @@ function judgeRing(
     const wayOn =
       gateways.length === 0
         ? ''
-        : ` Reinstall the release ${status.release}. Do not remove the nftables rules. Another Ringfence installation is still running, and its rules would be removed too.`;
-    const text = `Its gateways are gone, and its GossipRing is out of date. The pods still have the nftables rules for stage ${highest}, which ${effect}.${wayOn}`;
+        : ` Reinstall the release ${status.release}. Its rules cannot be removed on nodes where another Ringfence installation is still running.`;
+    const confirmed = status.confirmedAt === undefined ? '' : ` (last confirmed at ${status.confirmedAt})`;
+    const text = `Its gateways are gone, and its GossipRing is out of date${confirmed}. The pods may still have the nftables rules for stage ${highest}, which ${effect}.${wayOn}`;
     return findingOf('gateways_gone', text);
   }
   const served = new Set(own.map(({ node }) => node));

@@ -1,6 +1,7 @@
 /** Finds the separate groups of pods that a ring has split into. No I/O. */
 
 import { groupBy } from '../../base/process/group-by.ts';
+import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { qualifiedName } from '../../modes/gateway/survey.ts';
 import type { Reader } from './cluster.ts';
 
@@ -33,6 +34,17 @@ export function partsOf(readers: readonly Reader[]): readonly (readonly string[]
     parts.push([...new Set(part.map(uniqueName))].sort());
   }
   return parts.sort((a, b) => b.length - a.length);
+}
+
+/** Returns the pods that are not in `part`, which is a result of `partsOf`. */
+export function podsOutside(
+  part: readonly string[],
+  readers: readonly Reader[],
+): readonly Pick<Pod, 'namespace' | 'name'>[] {
+  const pods = new Set(readers.map(({ pod }) => pod));
+  return [...pods]
+    .filter((pod) => !part.includes(pod.name) && !part.includes(qualifiedName(pod)))
+    .map(({ namespace, name }) => ({ namespace, name }));
 }
 
 function areConnected(a: Reader, b: Reader): boolean {

@@ -25,7 +25,7 @@ import { movedPortTexts } from './moved-ports.ts';
 import { isOwn, ownerOfInstance, ownerOfMember } from './owners.ts';
 import type { ListedMember } from './pages.ts';
 import { partitionVerdict } from './partitions.ts';
-import { lists, partsOf } from './parts.ts';
+import { lists, partsOf, podsOutside } from './parts.ts';
 import type { UnreadPod } from './read-pod.ts';
 import { outdatedFinding, reportedProblems } from './reported-problems.ts';
 import { type CheckedRing, peerKey, podPortsOf, podsOf } from './rings.ts';
@@ -50,6 +50,8 @@ export interface RingCheck {
   readonly mergedWith: readonly string[];
   /** The pods of each part of a split ring, the largest part first. */
   readonly parts: readonly (readonly string[])[];
+  /** The pods outside the largest part, unless the parts may be separate rings. */
+  readonly cutOff: readonly { readonly namespace: string; readonly name: string }[];
   readonly findings: readonly CheckFinding[];
   /** The signals in the ring's GossipRing. Empty if it has none, or is out of date. */
   readonly signals: readonly ReportedSignal[];
@@ -151,6 +153,7 @@ function checkRing(ring: CheckedRing, cluster: CheckedCluster): RingCheck {
     stage: stage ?? null,
     mergedWith: [...new Set([...mergedWith, ...instances.owners])].sort(),
     parts: parts.length > 1 ? parts : [],
+    cutOff: ring.doubt === undefined ? podsOutside(parts[0] ?? [], reachable) : [],
     findings,
     signals: status?.signals ?? [],
     notes: [

@@ -20,8 +20,8 @@ import { type CheckReport, checkCluster } from '../check/check.ts';
 import { connect, PROXY_URL } from '../check/connection.ts';
 import type { CheckFinding, CheckVerdict } from '../check/finding.ts';
 import { type GatewayFit, TAGGED_IMAGE } from '../check/gateway-fit.ts';
+import type { Removal } from '../check/gone-gateways.ts';
 import { kubectlForwarder } from '../check/port-forward.ts';
-import type { Removal } from '../check/removal.ts';
 import { someOf } from '../check/some-of.ts';
 import type { Target } from '../check/target.ts';
 import type { RingCheck } from '../check/verdict.ts';
@@ -104,14 +104,17 @@ function chartFolder(): string {
   return relative('.', folder) === 'deploy/chart' ? 'deploy/chart' : folder;
 }
 
+export function defaultSettings(): GatewayFile {
+  return expectGateway('defaults', parseConfig('gateway: {}', 'defaults', {}));
+}
+
 function settingsOf({ config, namespace, allNamespaces }: CheckFlags): GatewayFile {
   const wrong = namespace?.find((name) => !/^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/.test(name));
   if (wrong !== undefined) {
     const what = `"${oneLine(wrong)}" is not a valid namespace name; to check several namespaces, repeat --namespace`;
     throw new CliError(EXIT.usage, [`ringfence: check: ${what}`]);
   }
-  const defaults = () => expectGateway('defaults', parseConfig('gateway: {}', 'defaults', {}));
-  const gateway = config === undefined ? defaults() : readGatewayFile(config);
+  const gateway = config === undefined ? defaultSettings() : readGatewayFile(config);
   // As in kubectl, -A overrides -n.
   if (allNamespaces === true) return { ...gateway, namespaces: [] };
   return namespace === undefined ? gateway : { ...gateway, namespaces: [...namespace] };
@@ -152,6 +155,8 @@ const UNCHECKED_HINT = `To exclude an app that you do not want to fence, annotat
 
 const STRAYS_HEAD =
   'These pods declare a gossip port that is not part of any checked ring. Those ports do not affect the result:';
+
+const OFF = 'Ringfence is off, so no fence protects these rings. To turn it on, run: kubectl ringfence on';
 
 const OPTIONAL_GATEWAYS = 'Every ring has its own cluster label, so the gateways are optional.';
 
@@ -210,17 +215,14 @@ function scopeLines({ rings, gateway }: CheckReport): Block[] {
 
 function removalLines({ notes, command }: Removal): Block[] {
   return [
-    toned(
-      'strong',
-      'Reinstall the gateways, or use the commands below to remove their nftables rules from all nodes at once.',
-    ),
+    toned('strong', 'Reinstall the gateways, or remove any nftables rules that they have left with this command:'),
+    ['  ', toned('command', command)],
     ...notes.map(item),
-    '',
-    ...command.split('\n').map((line) => toned('command', line)),
   ];
 }
 
-function gatewayLines({ rings, unchecked, gateway, pendingGateways }: CheckReport): Block[] {
+function gatewayLines({ rings, unchecked, gateway, pendingGateways, isOff }: CheckReport): Block[] {
+  if (isOff && gateway.fit === 'installed') return [toned('strong', OFF)];
   // A ring without fences is healthy only if its members verify a cluster label.
   const areAllLabelled = rings.every(({ verdict, stage }) => verdict === 'well' && stage === null);
   const isProtected = rings.length > 0 && areAllLabelled && unchecked.length === 0;

@@ -1,6 +1,6 @@
 /** The command-line entry point. Each subcommand has its own file, which is loaded on demand. */
 
-import { Argument, Command, CommanderError, Option } from 'commander';
+import { Command, CommanderError, Option } from 'commander';
 import { CliError, EXIT, oneLine } from '../../base/process/exit.ts';
 import { COMMIT, VERSION } from '../../base/process/version.ts';
 import { print, Refusal } from '../../base/terminal/print.ts';
@@ -24,7 +24,6 @@ import type { InjectFlags } from './sidecar/inject.ts';
 import { addWebhookCommand } from './sidecar/webhook-command.ts';
 import type { StageFlags } from './stage/stage.ts';
 import type { StatusFlags } from './status/status.ts';
-import type { HookStep } from './uninstall/hook.ts';
 import type { WatchFlags } from './watch/watch.ts';
 
 /** Runs the command in `argv`, which excludes the node executable and the script. Resolves with the exit code. */
@@ -137,6 +136,7 @@ function createProgram(finish: Finish): Command {
     .option('--dry-run', 'only list the pods that would be fenced, and why others are skipped')
     .option('--json', 'print the dry run as JSON')
     .option('--remove', 'remove all nftables rules that gateways left on this node; needs no configuration')
+    .addOption(new Option('--allow-all', 'make those rules pass all gossip, without removing them').conflicts('remove'))
     .action(async (flags: GatewayCommandFlags) => finish(gatewayCommand(flags)));
   program
     .command('network-policy')
@@ -148,9 +148,9 @@ function createProgram(finish: Finish): Command {
     );
   program
     .command('uninstall-hook')
-    .description("run a step of the Helm chart's uninstall hook, which sets its environment")
-    .addArgument(new Argument('<step>', 'lower the stages, or remove the nftables rules').choices(['lower', 'remove']))
-    .action(async (step: HookStep) => finish((await import('./uninstall/hook.ts')).uninstallHook(step)));
+    .description("clean up after helm uninstall; the chart's hook sets the environment")
+    .allowExcessArguments()
+    .action(async (_, { args }: Command) => finish((await import('./removal/hook.ts')).uninstallHook(args[0])));
   addWebhookCommand(program, finish);
   addOnline(program, finish);
   addOutputFlags(program);
@@ -183,10 +183,16 @@ function addConfigCommand(program: Command, name: string, summary: string, act: 
 }
 
 type GatewayCommandFlags = DryRunFlags &
-  GatewayFlags & { readonly config?: string; readonly dryRun?: boolean; readonly remove?: boolean };
+  GatewayFlags & {
+    readonly config?: string;
+    readonly dryRun?: boolean;
+    readonly remove?: boolean;
+    readonly allowAll?: boolean;
+  };
 
-async function gatewayCommand({ config, dryRun, remove, ...flags }: GatewayCommandFlags): Promise<number> {
-  if (remove === true) return (await import('./gateway/remove-rules.ts')).removeNodeRules(flags.netns);
+async function gatewayCommand({ config, dryRun, remove, allowAll, ...flags }: GatewayCommandFlags): Promise<number> {
+  if (remove === true || allowAll === true)
+    return (await import('./gateway/remove-rules.ts')).changeNodeRules(flags.netns, remove ? 'remove' : 'allowAll');
   if (config === undefined) throw new CliError(EXIT.usage, ['ringfence: gateway needs a configuration: -c FILE']);
   if (dryRun === true) return (await import('./gateway/dry-run.ts')).dryRunGateway(config, flags);
   return (await import('./gateway/run.ts')).runGateway(config, flags);

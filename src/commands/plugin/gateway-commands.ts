@@ -5,19 +5,20 @@
 
 import { EXIT } from '../../base/process/exit.ts';
 import { styleOf } from '../../base/terminal/style.ts';
-import { shellWord } from '../../core/protocol/codec/text.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { PROGRAM_VARIABLE } from '../../report/findings/commands.ts';
-import { commandFor, type Target } from '../check/target.ts';
+import type { Target } from '../check/target.ts';
 import type { Choice } from '../cli/client/overview.ts';
+import { offAdvice } from '../cli/stage/reasons.ts';
 import { STATUS_EXIT } from '../cli/status/exit-code.ts';
 import { type Cluster, describeCluster, resolveCluster } from './context.ts';
 import { FilteringSwitch } from './emergency/turn-off.ts';
 import { type ExecMode, execRingfence } from './exec.ts';
 import { describeGateway, Gateways } from './gateways.ts';
+import { explainOff, explainRetired } from './inactive.ts';
 import { findInstallation, type GatewayFilter } from './installation.ts';
 import { leaseWarning, readLease } from './lease.ts';
-import { note, pluginError } from './messages.ts';
+import { note, pluginCommand, pluginError, withAdvice } from './messages.ts';
 import { execProbe } from './probe.ts';
 import { onlyRing, requireOnlyRing } from './rings.ts';
 import type { RespondingGateway } from './search.ts';
@@ -30,6 +31,8 @@ interface Connection {
   readonly pods: readonly Pod[];
   readonly gateways: Gateways;
   readonly first: RespondingGateway;
+  /** Set if `first` is off or retired. */
+  readonly whyInactive: string | undefined;
 }
 
 /** Shows the cursor and leaves the alternate screen, which a killed `watch` cannot do itself. */
@@ -41,7 +44,7 @@ const INCOMPLETE = 'Some nodes may still be filtering. Run the command again';
 
 /** `args` are the arguments that the plugin does not interpret. */
 export async function statusInGateway(flags: PluginFlags, args: readonly string[]): Promise<number> {
-  const { cluster, gateways, first } = await connect(flags, args);
+  const { cluster, gateways, first, whyInactive } = await connect(flags, args);
   // The text report queries all nodes, but JSON output and a single fence's report come from one gateway.
   const isJson = args.some((arg) => /^(--json$|--output(=|$)|-o)/.test(arg));
   const needsRing = isJson && (flags.ring ?? flags.fence) === undefined;
@@ -56,7 +59,8 @@ export async function statusInGateway(flags: PluginFlags, args: readonly string[
   if (!hasPrintedStatus) return code;
   const lease = await reading;
   const warning = leaseWarning(lease);
-  if (warning !== undefined) note(warning);
+  // Inactive gateways elect no leader, which is not the API server's fault.
+  if (warning !== undefined && whyInactive === undefined) note(warning);
   const isUnproven = code === STATUS_EXIT.healthy && lease.kind === 'expired' && hasFlag(args, '--exit-code');
   return isUnproven ? STATUS_EXIT.unknown : code;
 }
@@ -79,9 +83,7 @@ export async function stageInGateway(flags: PluginFlags, args: readonly string[]
     throw pluginError('stage changes a whole ring. Use --ring instead of --fence', EXIT.usage);
   }
   if (isEmergency(args)) {
-    return change(flags, args, INCOMPLETE, ({ cluster, pods, first }, ring) =>
-      new FilteringSwitch(cluster, ring).turnOff(pods, first.pod),
-    );
+    return emergency(flags, args);
   }
   const mode = hasFlag(args, '--wait') ? 'tethered' : 'plain';
   return changeInGateway(flags, ['stage', '--fleet'], args, mode);
@@ -89,6 +91,17 @@ export async function stageInGateway(flags: PluginFlags, args: readonly string[]
 
 export function rejoinInGateway(flags: PluginFlags, args: readonly string[]): Promise<number> {
   return changeInGateway(flags, ['rejoin'], args, 'plain');
+}
+
+async function emergency(flags: PluginFlags, args: readonly string[]): Promise<number> {
+  const wayOut = offAdvice(pluginCommand(flags));
+  const code = await change(flags, args, INCOMPLETE, ({ cluster, pods, first }, ring) =>
+    new FilteringSwitch(cluster, ring).turnOff(pods, first.pod),
+  ).catch((error: unknown) => {
+    throw withAdvice(error, wayOut);
+  });
+  if (code !== EXIT.ok) note(wayOut);
+  return code;
 }
 
 /** Any other argument, such as `--dry-run` or a typo, must reach a gateway's parser before anything is changed. */
@@ -139,17 +152,19 @@ async function connect(flags: PluginFlags, args: readonly string[]): Promise<Con
   const cluster = await resolveCluster(flags);
   const { pods, candidates } = await findInstallation(cluster, flags);
   const gateways = new Gateways(cluster, candidates, execProbe(cluster));
-  return { cluster, pods, gateways, first: await gateways.findAny() };
+  const first = await gateways.findAny().catch(async (error: unknown) => {
+    throw withAdvice(error, await explainOff(cluster, flags, pods[0]));
+  });
+  // Gateways that are off or retired have no fences, which would otherwise look like a cluster without rings.
+  if (first.overview.rings.length > 0) return { cluster, pods, gateways, first, whyInactive: undefined };
+  const whyInactive = (await explainOff(cluster, flags, first.pod)) ?? (await explainRetired(cluster, first.pod));
+  if (whyInactive !== undefined) note(whyInactive);
+  return { cluster, pods, gateways, first, whyInactive };
 }
 
 /** Returns the environment variable that makes printed commands reach the same cluster and installation. */
 function programVariable(cluster: Cluster, { namespace, release }: PluginFlags): string {
-  const words = [
-    commandFor('kubectl', cluster).replace('kubectl', 'kubectl ringfence'),
-    ...(namespace === undefined ? [] : ['-n', shellWord(namespace)]),
-    ...(release === undefined ? [] : ['--release', shellWord(release)]),
-  ];
-  return `${PROGRAM_VARIABLE}=${words.join(' ')}`;
+  return `${PROGRAM_VARIABLE}=${pluginCommand({ ...cluster, namespace, release })}`;
 }
 
 function hasFlag(args: readonly string[], flag: string): boolean {

@@ -7,8 +7,9 @@ import { RELEASE_LABEL } from '../../modes/gateway/known-apps.ts';
 import { GATEWAY_PODS } from '../../modes/gateway/other-gateways.ts';
 import { commandFor } from '../check/target.ts';
 import { type Cluster, describeCluster } from './context.ts';
+import { explainNoGateways, explainOff } from './inactive.ts';
 import { KubectlError, queryKubectl } from './kubectl.ts';
-import { forbidden, pluginError } from './messages.ts';
+import { forbidden, pluginError, withAdvice } from './messages.ts';
 
 /** The namespace that the documentation installs into. */
 const USUAL_NAMESPACE = 'ringfence';
@@ -30,6 +31,7 @@ export interface Installation {
 export async function findInstallation(cluster: Cluster, filter: GatewayFilter): Promise<Installation> {
   const { namespace, release, node } = filter;
   const pods = namespace === undefined ? await searchCluster(cluster) : await searchNamespace(cluster, namespace);
+  if (pods.length === 0) throw pluginError((await explainNoGateways(cluster, filter)) ?? notInstalled(cluster, filter));
   const installations = groups(pods, flagsOf);
   const matching = installations.filter(([pod]) => release === undefined || pod.labels[RELEASE_LABEL] === release);
   const [installation] = matching;
@@ -41,7 +43,8 @@ export async function findInstallation(cluster: Cluster, filter: GatewayFilter):
   const running = installation.filter((pod) => pod.running && (node === undefined || pod.node === node));
   if (running.length === 0) {
     const where = node === undefined ? '' : ` on node ${node}`;
-    throw pluginError(`no gateway is running${where}. See ${listCommand(cluster, installation[0])}`);
+    const error = pluginError(`no gateway is running${where}. See ${listCommand(cluster, installation[0])}`);
+    throw withAdvice(error, await explainOff(cluster, filter, installation[0]));
   }
   return { pods: installation, candidates: running.toSorted((a, b) => rankOf(a) - rankOf(b)) };
 }
@@ -67,19 +70,18 @@ function rankOf({ ready, leaving }: Pod): number {
 async function searchNamespace(cluster: Cluster, namespace: string): Promise<readonly Pod[]> {
   const pods = await listPods(cluster, `--namespace=${namespace}`);
   if (pods === 'forbidden') throw forbidden('list on pods', namespace);
-  if (pods.length > 0) return pods;
-  throw pluginError(
-    `namespace ${namespace} of ${describeCluster(cluster)} has no gateways. Pass the namespace that Ringfence is installed in, or omit -n`,
-  );
+  return pods;
 }
 
 async function searchCluster(cluster: Cluster): Promise<readonly Pod[]> {
   const pods = await listPods(cluster, '--all-namespaces');
-  if (pods === 'forbidden') return searchLikelyNamespaces(cluster);
-  if (pods.length > 0) return pods;
-  throw pluginError(
-    `${describeCluster(cluster)} has no Ringfence gateways. Choose another cluster with --context, or install them: docs/install/kubernetes.md`,
-  );
+  return pods === 'forbidden' ? searchLikelyNamespaces(cluster) : pods;
+}
+
+function notInstalled(cluster: Cluster, { namespace }: GatewayFilter): string {
+  return namespace === undefined
+    ? `${describeCluster(cluster)} has no Ringfence gateways. Choose another cluster with --context, or install them: docs/install/kubernetes.md`
+    : `namespace ${namespace} of ${describeCluster(cluster)} has no gateways. Pass the namespace that Ringfence is installed in, or omit -n`;
 }
 
 /** The fallback for a user who may not list pods across the cluster. */

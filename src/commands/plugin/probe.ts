@@ -19,12 +19,12 @@ export const ADMIN_PORT = Number(new URL(DEFAULT_ADMIN).port);
 const OVERVIEW_PATH = '/api/v1/overview';
 
 /**
- * A script that prints the overview. It runs in the gateway's pod, where Node.js is available but curl is not. The
+ * Returns a script that prints a page of the admin API. It runs in the gateway's pod, where Node.js is available but curl is not. The
  * script has its own timeout, because stopping kubectl does not stop a process in the pod.
  */
-const PRINT_OVERVIEW = `
+export const printPageScript = (path: string): string => `
   const signal = AbortSignal.timeout(${PROBE_MAX_MS});
-  http.get('${DEFAULT_ADMIN}${OVERVIEW_PATH}', { signal }, (response) => response.pipe(process.stdout))
+  http.get('${DEFAULT_ADMIN}${path}', { signal }, (response) => response.pipe(process.stdout))
     .on('error', (error) => { console.error(error.message); process.exit(1); });`;
 
 /**
@@ -33,7 +33,9 @@ const PRINT_OVERVIEW = `
 export function execProbe(cluster: Cluster): Probe {
   return async (pod: Pod, deadline: AbortSignal) => {
     try {
-      return parseOverview(await runKubectl(cluster, execArgs(pod, [], ['node', '-e', PRINT_OVERVIEW]), deadline));
+      return parseOverview(
+        await runKubectl(cluster, execArgs(pod, [], ['node', '-e', printPageScript(OVERVIEW_PATH)]), deadline),
+      );
     } catch (error) {
       const isForbidden = error instanceof KubectlError && error.permission !== undefined;
       throw isForbidden ? forbidden(error.permission, pod.namespace) : error;

@@ -14,6 +14,8 @@ interface GlobalFlags extends Target {
 const NAMESPACE_HELP =
   'the namespace that Ringfence is installed in (default: search for it). The check command instead takes the namespaces to check: repeat the flag for each (default: all)';
 
+const RELEASE_HELP = 'the Helm release, if there are several installations';
+
 const RING_HELP = "the ring's name, as shown by `kubectl get gossiprings -A`";
 
 const STATUS_HELP = `
@@ -60,7 +62,7 @@ export function createProgram(finish: (exitCode: number) => void): Command {
       .command(name)
       .description(description)
       .option('--ring <name>', RING_HELP)
-      .option('--release <name>', 'the Helm release, if there are several installations')
+      .option('--release <name>', RELEASE_HELP)
       .option('--node <name>', "use this node's gateway (default: any that responds)");
   // The commands are loaded on demand, because `check` and the help need none of the admin API's schemas.
   const passThrough = (command: Command, name: 'status' | 'stage' | 'watch' | 'rejoin'): Command =>
@@ -90,6 +92,17 @@ export function createProgram(finish: (exitCode: number) => void): Command {
       await dashboard(flagsOf<DashboardFlags>(command));
     });
   passThrough(gatewayCommand('rejoin', 'join the halves of a split ring'), 'rejoin');
+  program
+    .command('off')
+    .description('turn off all rings, whatever state the gateways are in')
+    .option('--release <name>', RELEASE_HELP)
+    .option('--image <image>', "the image that cleans nodes without a running gateway (default: the gateways' image)")
+    .action(async (_, command: Command) => finish(await (await import('./off/command.ts')).off(flagsOf(command))));
+  program
+    .command('on')
+    .description('undo `off`, so that the rings advance to their stages again')
+    .option('--release <name>', RELEASE_HELP)
+    .action(async (_, command: Command) => finish(await (await import('./off/command.ts')).on(flagsOf(command))));
   program
     .command('check')
     .description('find merged, split and unprotected rings; read-only, and needs no installation')

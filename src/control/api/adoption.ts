@@ -38,6 +38,8 @@ export const briefAdoptionSchema = z.object({
   version: string,
   /** Set by a gateway. */
   node: optionalString,
+  /** Set by a gateway that has seen that its installation is off. */
+  isOff: optionalBoolean,
   fences: essential(z.array(briefFenceSchema)),
 });
 export type BriefAdoption = Infer<typeof briefAdoptionSchema>;

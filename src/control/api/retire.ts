@@ -1,4 +1,4 @@
-/** The response of `POST /api/v1/retire`. The chart's uninstall hook reads it. */
+/** The response of `POST /api/v1/retire`. */
 import * as z from 'zod';
 import { type Infer, optionalBoolean, strings } from './fields.ts';
 

@@ -54,7 +54,7 @@ export function adoptionOf(
   brief: boolean,
 ): BriefAdoption | Adoption {
   const node = gateway === undefined ? {} : { node: gateway.node };
-  if (brief) return { version, ...node, fences: fences.map(briefOf) };
+  if (brief) return { version, ...node, ...(gateway?.isOff() && { isOff: true }), fences: fences.map(briefOf) };
   return {
     version,
     ...node,

@@ -13,7 +13,7 @@ import {
   pendingGatewayPod,
   podOf,
 } from '../../modes/gateway/pods.ts';
-import { binding, configOf, gatewayOf, gossip, listOf, node, played, ring, ringObject } from './played-cluster.ts';
+import { binding, configOf, gatewayOf, gossip, listOf, played, ring, ringObject } from './played-cluster.ts';
 import { check, findings, start, verdicts } from './run-check.ts';
 
 t.test('a whole ring with a label of its own is well, and nothing but GET is sent', async (t) => {
@@ -175,15 +175,15 @@ t.test('rings whose gateways are gone are named, also those that the check does 
       { ring: 'b.default', verdict: 'gateways_gone', findings: [{ text: /stage observe, which allow all gossip/ }] },
       { ring: 'unselected.default', verdict: 'gateways_gone' },
     ],
-    removal: { notes: [/RINGFENCE_IMAGE/, /RINGFENCE_NETNS_DIR/] },
+    removal: { notes: [/RINGFENCE_IMAGE/], command: 'kubectl ringfence off --image "$RINGFENCE_IMAGE"' },
   });
 });
 
 t.test("where no gateway has led, the chart's binding is the sign; an uninstall leaves no sign", async (t) => {
   const pods = ring('a', 2);
-  matches(t, await check(t, { pods, bindings: [binding()] }), {
-    rings: [{ verdict: 'unknown', findings: [{ text: /was not uninstalled/ }] }],
-    removal: { command: /^ns=ringfence$/m },
+  matches(t, await check(t, { pods, bindings: [binding({ 'ringfence.dev/image': 'ringfence:1' })] }), {
+    rings: [{ verdict: 'unknown', findings: [{ text: /deleted without helm uninstall/ }] }],
+    removal: { command: /^kubectl ringfence off$/ },
   });
   const cleared = { ...ringObject('a', 'enforce'), spec: { stage: 'enforce' }, status: undefined };
   matches(t, await check(t, { pods, gossiprings: [cleared] }), { rings: [{ verdict: 'well' }], removal: null });
@@ -207,29 +207,24 @@ t.test('no removal is offered while a gateway runs, waits, or cannot be seen', a
   });
 });
 
-t.test('the removal leaves out nodes where it cannot run, and text that a shell would act on', async (t) => {
-  const down = {
-    ...node('down'),
-    status: { ...node('down').status, conditions: [{ type: 'Ready', status: 'Unknown' }] },
+t.test('the verdicts Off and Uninstalled claim no leftover rules', async (t) => {
+  const pods = ring('a', 2);
+  const marked = (verdict: string) => {
+    const object = ringObject('a', 'enforce');
+    return [{ ...object, status: { ...object.status, stage: undefined, stages: ['observe'], verdict } }];
   };
-  const nodes = [node('node-1'), down, node('virtual', {}, { type: 'virtual-kubelet' })];
-  const bindings = [
-    binding({
-      'ringfence.dev/image': 'a $(odd)',
-      'ringfence.dev/netns-dir': '/a\nodd',
-      'ringfence.dev/pull-secrets': '`odd` pull ',
-    }),
-  ];
-  const cluster = { pods: ring('a', 2), gossiprings: [ringObject('a', 'enforce')], nodes, bindings };
-  const { command = '', notes } = (await check(t, cluster)).removal ?? {};
-  t.strictSame(command.match(/(?<=NotIn, values: \[")[\w-]+/g), ['down', 'virtual']);
-  t.equal(command.includes('odd'), false);
-  matches(t, notes, [
-    /RINGFENCE_IMAGE/,
-    /RINGFENCE_NETNS_DIR/,
-    /pull secret pull\. Kubernetes 1\.35 or later/,
-    /skipped: down\./,
-  ]);
+  matches(t, await check(t, { pods, gossiprings: marked('Uninstalled') }), {
+    rings: [{ verdict: 'unknown', findings: [{ text: /If one was not running at that time/ }] }],
+    removal: { command: /kubectl ringfence off/ },
+  });
+  const off = { rings: [{ verdict: 'well', stage: null }], isOff: true, removal: null };
+  matches(t, await check(t, { pods, gossiprings: marked('Off'), bindings: [binding()] }), off);
+  matches(t, await check(t, { pods: [...pods, played(gatewayPod('node-1'))], gossiprings: marked('Off') }), off);
+});
+
+t.test('without permission to read the binding, the removal asks for the image', async (t) => {
+  const bindings = [binding({ 'ringfence.dev/image': 'ringfence:1' })];
+  const cluster = { pods: ring('a', 2), gossiprings: [ringObject('a', 'enforce')], bindings };
   matches(t, await check(t, { ...cluster, forbidden: /clusterrolebindings/ }), {
     unread: [/^Could not list the ClusterRoleBindings.*lack the RBAC permission/],
     removal: { command: /RINGFENCE_IMAGE/ },

@@ -286,6 +286,6 @@ t.test('where the gateways are gone, the report ends in the removal, for the con
   t.equal(code, 2);
   matches(t, stdout, /^GATEWAYS GONE {2}a\.default/m);
   const { command } = JSON.parse((await check('--context', 'my prod', '--json')).stdout).removal;
-  t.ok(stdout.endsWith(`\n\n${command}\n`));
-  t.equal(command.match(/kubectl (?!--context 'my prod')/), null);
+  t.ok(stdout.includes(`\n  ${command}\n`));
+  matches(t, command, /^kubectl ringfence --context 'my prod' off /);
 });

@@ -1,11 +1,6 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import t from 'tap';
 import {
-  isEarlierRelease,
-  missedMemberOf,
-  readEarlierOutput,
-} from '../../../src/commands/plugin/emergency/earlier-releases.ts';
-import {
   areOtherNodesUninvolved,
   failedNodes,
   type GatewayOutcome,
@@ -89,15 +84,8 @@ t.test('a node with two gateways', async (t) => {
   }
 });
 
-t.test("members are told from gateways in the command's failures", async (t) => {
-  matches(t, missedMemberOf('my app 10.0.0.1: timed out'), { name: 'my app', address: '10.0.0.1' });
-  matches(t, missedMemberOf('fd00::a: no route to 10.0.0.2: x'), { name: undefined, address: 'fd00::a' });
-  t.equal(missedMemberOf('prod/a-0 (node-a): busy'), undefined);
-  t.equal(missedMemberOf('http://10.0.0.1:9746: timed out'), undefined);
-});
-
 t.test('a missed member counts as changed once a gateway reports its name or address', async (t) => {
-  const missed = ['a 10.0.0.1: x', '10.0.0.2: x', 'c 10.0.0.3: x'].flatMap((text) => missedMemberOf(text) ?? []);
+  const missed = ['a', undefined, 'c'].map((name, i) => ({ name, address: `10.0.0.${i + 1}`, text: 'x' }));
   const fences = [
     { member: 'a', stage: 'observe' },
     { member: null, addresses: ['10.0.0.2'], stage: 'accept' },
@@ -117,6 +105,5 @@ t.test('a node that has not confirmed is excused only by a complete result, and 
     false,
   );
   t.equal(areOtherNodesUninvolved(complete, onOneNode(silent, { rings: [], fences: [{ stage: 'observe' }] })), false);
-  t.equal(areOtherNodesUninvolved(readEarlierOutput(true, '', '') ?? complete, onOneNode(silent)), false);
-  t.strictSame(['0.1.0', '0.3.0', '0.4.0', '0.30.0', '1.0.0'].map(isEarlierRelease), [true, true, false, false, false]);
+  t.equal(areOtherNodesUninvolved({ ...complete, isComplete: false }, onOneNode(silent)), false);
 });

@@ -4,7 +4,7 @@ import { chownSync, existsSync, readdirSync, readFileSync, readlinkSync, statSyn
 import { join } from 'node:path';
 import t from 'tap';
 import { shippedPackages } from '../../../scripts/release/packages.ts';
-import { removalOf } from '../../../src/commands/check/removal.ts';
+import { type Round, removerContainer } from '../../../src/commands/cli/removal/remover-pod.ts';
 import { injectPod, type Patched } from '../../../src/modes/sidecar/inject.ts';
 import { PROBE_EVERY_MS } from '../../../src/proxy/transparent/kernel/port-watch-rules.ts';
 import { copyDist } from '../../lab/dist.ts';
@@ -38,14 +38,6 @@ function documentedPrograms(): string[] {
   const [, table = ''] = /^\| Programs \|.*\n((?:\|.*\n)+)/m.exec(page) ?? [];
   const cells = table.split('\n').map((row) => row.split('|')[1] ?? '');
   return cells.flatMap((cell) => cell.match(/(?<=`)[\w-]+(?=`)/g) ?? []);
-}
-
-/** The scripts that run in the image during the manual removal that `ringfence check` prints. */
-function removalScripts(): { readonly ofPod: string; readonly checkNode: string; readonly awaitResult: string } {
-  const { command } = removalOf(undefined, [], 'kubectl');
-  const [, ofPod = ''] = /command: \[sh, -c, '([^']+)'/.exec(command) ?? [];
-  const [checkNode = '', awaitResult = ''] = command.match(/(?<=^on_every_node ').*(?='$)/gm) ?? [];
-  return { ofPod: ofPod.replaceAll('\\$', '$'), checkNode, awaitResult };
 }
 
 t.test('the image', { skip }, async (t) => {
@@ -124,8 +116,6 @@ t.test('the image', { skip }, async (t) => {
     const [a1, a2, b1] = await Promise.all([add('a1'), add('a2'), add('b1')]);
     const node = lab.addHost('node');
     const [files, state, netns] = [lab.directory('config'), lab.directory('state'), lab.directory('netns')];
-    const removal = lab.directory('removal');
-    chownSync(removal, UID, UID);
 
     const chart = renderChart({ gateway: { stage: 'accept', api: { server: API_URL } } });
     lab.file('config/ringfence.yaml', chart.find('ConfigMap').data['ringfence.yaml']);
@@ -136,8 +126,6 @@ t.test('the image', { skip }, async (t) => {
     const first = `mount --bind ${netns} ${netns}; mount --make-shared ${netns}\n${mount(a1)}${mount(b1)}`;
     const env = { NODE_NAME: node.name, RINGFENCE_TOKEN: '0123456789abcdef0123456789abcdef' };
     let runs = 0;
-    // Kubernetes mounts an empty directory for an optional ConfigMap that does not exist.
-    const gate = lab.directory('gate');
     const run = (container: Container, results: string, prepare = first) =>
       startContainer(
         image,
@@ -145,7 +133,7 @@ t.test('the image', { skip }, async (t) => {
         {
           host: node,
           directory: lab.directory(`container-${runs++}`),
-          volumes: { config: files, state, netns, removal, gate, 'cni-results': results },
+          volumes: { config: files, state, netns, 'cni-results': results },
           prepare,
         },
       );
@@ -197,8 +185,14 @@ t.test('the image', { skip }, async (t) => {
     await container.signal('TERM');
     t.equal(await container.exited(), 0, 'SIGTERM reaches the gateway, which shuts down cleanly');
     const all = `${first}${mount(a2)}touch ${netns}/left-over`;
-    const remover: PodSpec = chart.find('DaemonSet', 'ringfence-remover').spec.template.spec;
-    const remove = run(remover.initContainers[0], state, all);
+    const remover = (round: Round) => {
+      const container = removerContainer(round, round, { namespace: 'ringfence', release: 'ringfence' });
+      return run(container as Container, state, all);
+    };
+    const allow = remover('allow');
+    t.equal(await allow.exited(), 0, allow.lines().join('\n'));
+    matches(t, allow.lines(), startingWith([/pass all gossip in 3 of 4 network namespaces/]));
+    const remove = remover('remove');
     t.equal(await remove.exited(), 0, remove.lines().join('\n'));
     matches(t, remove.lines(), startingWith([/from 3 of 4 network namespaces/]));
     t.notOk(existsSync(join(state, 'state.json')), 'the stages are removed with the rules');
@@ -206,20 +200,9 @@ t.test('the image', { skip }, async (t) => {
 
     gateway.start();
     await until('a fence again', async () => (await fences().catch(() => 0)) > 0);
-    const [, command = ''] =
-      /`kubectl exec -n ringfence POD -- (.*)`/.exec(readFileSync('docs/operate/remove.md', 'utf8')) ?? [];
-    matches(t, container.exec(...command.split(' ')), /the gateway on this node has released all pods/);
+    matches(t, container.exec('ringfence', 'gateway', '--remove'), /the gateway on this node has released all pods/);
     isBare();
     await gateway.process().kill();
-
-    const { ofPod, checkNode, awaitResult } = removalScripts();
-    const volumeMounts = [...(pod.containers[0].volumeMounts ?? []), { name: 'removal', mountPath: '/removal' }];
-    const waiting = run({ ...pod.containers[0], command: ['sh', '-c', ofPod], args: [], volumeMounts }, state, all);
-    t.teardown(() => waiting.kill());
-    await until('the pod of the removal', () => waiting.hasStarted());
-    waiting.exec('sh', '-c', checkNode);
-    waiting.exec('sh', '-c', `echo ${Number(waiting.exec('date', '+%s')) + 1} >/removal/at`);
-    matches(t, waiting.exec('sh', '-c', awaitResult), /of 4 network namespaces/, 'the removal that check prints');
   });
 
   t.test('an injected sidecar whose configuration is in a ConfigMap', async (t) => {

@@ -1,12 +1,12 @@
 /**
  * `ringfence gateway --remove`: removes all kernel rules that gateways left in a node's network namespaces, so that all
- * gossip passes again.
+ * gossip passes again. With `--allow-all` instead, the rules stay but stop filtering.
  */
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { CliError, EXIT, oneLine } from '../../../base/process/exit.ts';
 import { inLanes } from '../../../base/process/lanes.ts';
-import { removeGatewayRules } from '../../../modes/gateway/guard.ts';
+import { allowAllGossip, removeGatewayRules } from '../../../modes/gateway/guard.ts';
 import { openPodKernel } from '../../../modes/gateway/node/pod-kernel.ts';
 import { DEFAULT_ADMIN } from '../../../report/admin/http.ts';
 import { callAdmin } from '../client/admin.ts';
@@ -23,22 +23,28 @@ const NO_NAMESPACE: ReadonlySet<unknown> = new Set(['ENOENT', 'EINVAL']);
 /** The timeout for a gateway to remove the rules of all its pods. */
 const RETIRE_MS = 30_000;
 
-/** Resolves with 0 if all rules were removed. Otherwise it lists the namespaces that failed, and resolves with 1. */
-export async function removeNodeRules(directory: string): Promise<number> {
+const ACTIONS = {
+  remove: { change: removeGatewayRules, verb: 'remove', done: 'removed gateway rules from' },
+  allowAll: { change: allowAllGossip, verb: 'change', done: 'gateway rules now pass all gossip in' },
+} as const;
+
+/** Resolves with 0 if all rules were changed. Otherwise it lists the namespaces that failed, and resolves with 1. */
+export async function changeNodeRules(directory: string, action: keyof typeof ACTIONS): Promise<number> {
+  const { change, verb, done } = ACTIONS[action];
   const calls = await loadCalls();
-  await retireGateway();
+  if (action === 'remove') await retireGateway();
   const names = readNames(directory);
   const failed: string[] = [];
-  let removed = 0;
+  let changed = 0;
   await inLanes(names, AT_ONCE, async (name) => {
     try {
-      if (await removeGatewayRules(openPodKernel(calls, join(directory, name)))) removed++;
+      if (await change(openPodKernel(calls, join(directory, name)))) changed++;
     } catch (error) {
       if (NO_NAMESPACE.has((error as NodeJS.ErrnoException).code)) return;
-      failed.push(`ringfence: could not remove the rules in ${name}: ${oneLine((error as Error).message)}`);
+      failed.push(`ringfence: could not ${verb} the rules in ${name}: ${oneLine((error as Error).message)}`);
     }
   });
-  process.stdout.write(`removed gateway rules from ${removed} of ${names.length} network namespaces`);
+  process.stdout.write(`${done} ${changed} of ${names.length} network namespaces\n`);
   for (const line of failed) process.stderr.write(`${line}\n`);
   return failed.length === 0 ? EXIT.ok : EXIT.failure;
 }

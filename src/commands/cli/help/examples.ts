@@ -16,7 +16,7 @@ const EXAMPLES: Readonly<Record<string, string>> = {
   gateway: 'ringfence gateway -c gateway.yaml --dry-run',
   'network-policy': 'ringfence network-policy -c gateway.yaml > policies.yaml',
   await: 'ringfence await --timeout 30s',
-  'uninstall-hook': 'ringfence uninstall-hook lower',
+  'uninstall-hook': 'ringfence uninstall-hook',
   webhook: 'ringfence webhook --cert-file tls.crt --key-file tls.key --unfit deny',
   stage: 'ringfence stage enforce --fleet --wait --ring tempo.prod',
   rejoin: 'ringfence rejoin --ring tempo.prod',

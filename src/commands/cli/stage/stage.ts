@@ -19,6 +19,7 @@ import { dryRunStage } from './dry-run.ts';
 import { checkFleet, openFleet, stepFleet } from './fleet.ts';
 import { requestKeyOf } from './fleet-members.ts';
 import { effectsOfChange, reasonsForRefusal } from './objections.ts';
+import { offAdvice } from './reasons.ts';
 import { remark, restartWarnings } from './remark.ts';
 import { sayRing } from './ring.ts';
 import { waitForStage } from './wait.ts';
@@ -63,7 +64,14 @@ async function runStage(stage: Stage, flags: StageFlags): Promise<number> {
   if (flags.wait !== undefined) return waitForStage(stage, { check, timeoutMs: waitMs(flags) });
   if (flags.dryRun === true) return dryRunStage(stage, check);
   if (flags.fleet !== true) return stepHere(stage, flags);
-  return stage === 'observe' && flags.force === true ? openFleet(flags) : stepFleet(stage, flags);
+  return stage === 'observe' && flags.force === true ? openFleet(flags).catch(addOffAdvice) : stepFleet(stage, flags);
+}
+
+/** `kubectl ringfence off` applies only to the chart's gateways, whose pods have this variable. */
+function addOffAdvice(error: unknown): never {
+  if (!(error instanceof CliError) || process.env['RELEASE_NAME'] === undefined) throw error;
+  if (error instanceof Refusal) throw new Refusal([...error.blocks, offAdvice()]);
+  throw new CliError(error.exitCode, [...error.lines, offAdvice()]);
 }
 
 function waitMs({ wait = '', force, dryRun: isDryRun }: StageFlags): number {

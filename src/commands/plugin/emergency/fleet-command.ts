@@ -9,7 +9,6 @@ import { withDeadline } from '../../check/deadline.ts';
 import type { Target } from '../../check/target.ts';
 import { execArgs } from '../exec.ts';
 import { collectKubectl, errorOf } from '../kubectl.ts';
-import { isEarlierRelease, readEarlierOutput } from './earlier-releases.ts';
 import type { FleetReport } from './outcome.ts';
 
 /** The timeout, including kubectl. The command itself needs at most five seconds. */
@@ -18,22 +17,15 @@ const FLEET_MAX_MS = 15_000;
 /** `why` means that the command did not get as far as contacting the members. */
 export type FleetResult = FleetReport | { readonly why: string };
 
-/** `version` is the release that the gateway in `pod` runs. Never rejects. */
-export async function runFleetCommand(
-  target: Target,
-  pod: Pod,
-  version: string | undefined,
-  ring: string,
-): Promise<FleetResult> {
-  const isEarlier = isEarlierRelease(version);
-  const args = ['--fleet', `--ring=${ring}`, 'observe', '--force', ...(isEarlier ? [] : ['--json'])];
+/** Never rejects. */
+export async function runFleetCommand(target: Target, pod: Pod, ring: string): Promise<FleetResult> {
+  const args = ['--fleet', `--ring=${ring}`, 'observe', '--force', '--json'];
   const command = execArgs(pod, [], ['env', 'FORCE_COLOR=0', 'ringfence', 'stage', ...args]);
   try {
     const run = (deadline: AbortSignal) => collectKubectl(target, command, deadline);
     const { code, stdout, stderr } = await withDeadline(SYSTEM_CLOCK, FLEET_MAX_MS, run);
     if (code !== 0 && !stderr.hasRemoteExitCode()) return { why: errorOf(stderr).message };
-    const report = isEarlier ? readEarlierOutput(code === 0, stdout, stderr.text()) : readChange(stdout);
-    return report ?? { why: stderr.text() || 'its result is invalid' };
+    return readChange(stdout) ?? { why: stderr.text() || 'its result is invalid' };
   } catch (error) {
     return { why: (error as Error).message };
   }

@@ -55,7 +55,7 @@ export function printResult(result: Result): number {
     const [pod] = outcomes.keys();
     const names = nodes.map(({ node }) => oneLine(node)).join(', ');
     lines.push(
-      ['Fix these gateways, and run the command again. See ', toned('command', listCommand(cluster, pod as Pod))],
+      ['For the state of these gateways, run: ', toned('command', listCommand(cluster, pod as Pod))],
       toned('bad', `Could not change ${count(nodes.length, 'node')}: ${names}`),
     );
   }

@@ -1,11 +1,11 @@
 /**
- * The scripts that the emergency command runs in gateway pods. They use only those parts of the admin API that every
+ * The scripts that the emergency command and `off` run in gateway pods. They use only those parts of the admin API that every
  * release has, so the gateways need not be as new as the plugin.
  */
 
 import * as z from 'zod';
 import { SYSTEM_CLOCK } from '../../../base/process/clock.ts';
-import { optionalString, string, strings } from '../../../control/api/fields.ts';
+import { optionalBoolean, string, strings } from '../../../control/api/fields.ts';
 import { BRIEF_ADOPTION_PATH } from '../../../control/api/peer-fence.ts';
 import { isIntact, readResponse } from '../../../control/api/read.ts';
 import { type FenceResult, fenceResultSchema } from '../../../control/api/stage-change.ts';
@@ -45,9 +45,9 @@ const PRELUDE = `
     return answer;
   }
   async function read(host) {
-    const { version, node, fences } = await call(host, '${BRIEF_ADOPTION_PATH}');
+    const { node, isOff, fences } = await call(host, '${BRIEF_ADOPTION_PATH}');
     const rings = [...new Set(fences.map((fence) => fence.cluster))];
-    return { version, node, rings, fences: fences.filter((fence) => fence.cluster === ring) };
+    return { node, isOff, rings, fences: fences.filter((fence) => fence.cluster === ring) };
   }`;
 
 /** The addresses arrive on standard input, because the arguments of an `exec` are part of its URL. */
@@ -90,26 +90,38 @@ const LOWER = `${PRELUDE}
     finish({ ...report, fences });
   })().catch((error) => fail(error.message));`;
 
+/** A gateway of 0.4.0, or one that has lost the API server, never sees that its installation is off. */
+const RETIRE_UNLESS_OFF = `${PRELUDE}
+  (async () => {
+    for (let attempt = 0; attempt < ${RETRY.attempts}; attempt++) {
+      if ((await read('127.0.0.1')).isOff) return finish('off');
+      await timers.promises.setTimeout(${RETRY.delayMs});
+    }
+    await call('127.0.0.1', '/api/v1/retire', {});
+    finish('retired');
+  })().catch((error) => fail(error.message));`;
+
 /** What SURVEY prints for each address. */
 const surveySchema = z.record(
   string,
   z.object({
-    version: optionalString,
     node: string,
+    isOff: optionalBoolean,
     rings: strings,
     fences: z.array(fenceResultSchema.pick({ fence: true, member: true, stage: true }).extend({ origin: string })),
   }),
 );
 
 /** What LOWER prints besides the response to its stage request. */
-const loweredSchema = z.object({ version: optionalString, rings: strings });
+const loweredSchema = z.object({ rings: strings });
 
 /** A fence in a survey, which has `origin`, or its result of a stage request. */
 export type GatewayFence = Pick<FenceResult, 'stage'> & Partial<FenceResult> & { readonly origin?: string };
 
 /** What a gateway has said about itself. */
 export interface GatewayReport {
-  readonly version?: string | undefined;
+  /** Whether it has seen that its installation is off. */
+  readonly isOff?: boolean | undefined;
   /** The names of all its rings. */
   readonly rings: readonly string[];
   /** Its fences in the chosen ring. */
@@ -120,7 +132,7 @@ export class GatewayScripts {
   readonly #target: Target;
   readonly #ring: string;
 
-  constructor(target: Target, ring: string) {
+  constructor(target: Target, ring = '') {
     this.#target = target;
     this.#ring = ring;
   }
@@ -148,8 +160,13 @@ export class GatewayScripts {
     const output = await this.#run(pod, LOWER, PROBE_MAX_MS);
     const fences = readFenceResults(output);
     if (fences === undefined) throw new Error('its response is invalid');
-    const { version, rings = [] } = readResponse(loweredSchema, output) ?? {};
-    return { version, rings, fences };
+    const { rings = [] } = readResponse(loweredSchema, output) ?? {};
+    return { rings, fences };
+  }
+
+  /** Retires a gateway unless it has seen that its installation is off. Rejects if it gives no valid response. */
+  async retireUnlessOff(pod: Pod): Promise<'off' | 'retired'> {
+    return z.enum(['off', 'retired']).parse(await this.#run(pod, RETIRE_UNLESS_OFF, PROBE_MAX_MS));
   }
 
   async #run(pod: Pod, script: string, maxMs: number, input?: string): Promise<unknown> {

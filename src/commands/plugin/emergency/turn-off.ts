@@ -52,7 +52,7 @@ export class FilteringSwitch {
     for (const [pod, report] of reachable) this.#outcomes.set(pod, report);
     const withFences = running.filter((pod) => this.#hasFences(pod));
     const runner = withFences.includes(first) ? first : withFences[0];
-    const fleet = runner && this.#runFleetCommand(runner);
+    const fleet = runner && runFleetCommand(this.#cluster, runner, this.#ring);
     await Promise.all([
       this.#contact(running.filter((pod) => !reachable.has(pod))),
       fleet && within(SYSTEM_CLOCK, CONFIRM_AFTER_MS, fleet).then(() => this.#confirm(first, withFences)),
@@ -64,12 +64,6 @@ export class FilteringSwitch {
       outcomes: this.#outcomes,
       contacted: this.#contacted,
     });
-  }
-
-  #runFleetCommand(pod: Pod): Promise<FleetResult> {
-    const outcome = this.#outcomes.get(pod);
-    const version = outcome !== undefined && 'version' in outcome ? outcome.version : undefined;
-    return runFleetCommand(this.#cluster, pod, version, this.#ring);
   }
 
   #hasFences(pod: Pod): boolean {
@@ -101,6 +95,6 @@ export class FilteringSwitch {
   async #reachOtherMembers(fleet: FleetResult | undefined): Promise<FleetResult | undefined> {
     if (fleet !== undefined && !('why' in fleet)) return fleet;
     const runner = this.#contacted.find((pod) => this.#hasFences(pod));
-    return runner === undefined ? fleet : this.#runFleetCommand(runner);
+    return runner === undefined ? fleet : runFleetCommand(this.#cluster, runner, this.#ring);
   }
 }
