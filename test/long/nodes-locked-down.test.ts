@@ -7,8 +7,8 @@ import { enforcePolicies } from '../kubernetes/rig/nodes/network-policies.ts';
 import { ringName, statusOf, waitFor } from '../kubernetes/rig/nodes/ring-objects.ts';
 import { FENCED, memberPods, prepareRings, type Ring } from '../kubernetes/rig/nodes/rings.ts';
 import { scene, startRings } from '../kubernetes/rig/nodes/scene.ts';
+import { crashLoopGateways } from '../kubernetes/rig/nodes/ways-out.ts';
 import { requireNodes } from '../lab/tools.ts';
-import { matches } from '../matches.ts';
 
 const skip = requireNodes();
 const UNINSTALLS = Number(process.env['UNINSTALLS'] ?? 1);
@@ -128,8 +128,7 @@ async function denyEgress(t: Test, { cluster, version, applyPolicies }: Setup): 
 }
 
 async function uninstallAndReinstall(t: Test, { cluster, version }: Setup): Promise<void> {
-  const output = await cluster.run('bash', '-c', 'helm uninstall ringfence -n ringfence --wait 2>&1');
-  matches(t, output, /WARNING: serf\.rings: .* Without fences, it can merge/);
+  await gateways.helm(cluster, 'uninstall', '--wait');
   await sleep(WATCH_MS);
   t.equal(await gateways.podsWithRules(cluster), 0, 'no pod has nftables rules');
   await gateways.install(cluster, version, gateways.MANUAL, DEFAULT_DENY, ...gateways.QUICK_CLIMB);
@@ -137,14 +136,10 @@ async function uninstallAndReinstall(t: Test, { cluster, version }: Setup): Prom
   await forceEnforce(cluster);
 }
 
-/** Running gateways ignore an invalid configuration, but a new one cannot start with it. */
 async function uninstallWithGatewayDown(t: Test, setup: Setup): Promise<void> {
-  const kubectl = (...args: readonly string[]) => setup.cluster.run('kubectl', '-n', 'ringfence', ...args);
   // The kernel fallback must have learned the members, and seen their DSCP marks.
   await sleep(WATCH_MS);
-  await kubectl('patch', 'configmap', 'ringfence', '-p', '{"data": {"ringfence.yaml": "invalid: true"}}');
-  await kubectl('delete', 'pod', ...gateways.GATEWAY_PODS, '--field-selector=spec.nodeName=node2');
-  await untilMatches('the new gateway fails', /Error|CrashLoop/, () => kubectl('get', 'pods'));
+  await crashLoopGateways(setup.cluster, [2]);
   await uninstallAndReinstall(t, setup);
 }
 

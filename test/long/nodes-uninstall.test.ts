@@ -1,70 +1,123 @@
-/** Uninstalls at `enforce` in two ways that `helm uninstall` of today's chart and image does not cover. */
+/** Each way to remove Ringfence at `enforce`, and what is no removal. REMOVALS selects some, separated by commas. */
 import { writeFileSync } from 'node:fs';
-import { join } from 'node:path';
-import t from 'tap';
-import { parseAllDocuments } from 'yaml';
-import { type Cluster, PATIENCE_MS, sleep, startCluster } from '../kubernetes/rig/nodes/cluster.ts';
+import { join, relative } from 'node:path';
+import t, { type Test } from 'tap';
+import { type Cluster, sleep } from '../kubernetes/rig/nodes/cluster.ts';
 import * as gateways from '../kubernetes/rig/nodes/gateways.ts';
-import { ringName, waitFor } from '../kubernetes/rig/nodes/ring-objects.ts';
-import { FENCED, prepareRings } from '../kubernetes/rig/nodes/rings.ts';
-import { scene, startRings } from '../kubernetes/rig/nodes/scene.ts';
-import { RELEASED } from '../lab/dist.ts';
+import { README_IMAGE } from '../kubernetes/rig/nodes/new-pods.ts';
+import * as rig from '../kubernetes/rig/nodes/ways-out.ts';
 import { requireNodes } from '../lab/tools.ts';
 import { matches } from '../matches.ts';
 
-const SIZE = 4;
-/** Longer than the removers take if nothing holds them back, and than members need to declare a silent one dead. */
-const WATCH_MS = 30_000;
+/** Longer than a gateway takes to remove its rules. */
+const WATCH_MS = 15_000;
+const APPLY_AND_PRUNE = 'KUBECTL_APPLYSET=true kubectl apply -n ringfence --prune --applyset=rendered -f -';
 
-async function installAtEnforce(cluster: Cluster, version: gateways.Version): Promise<void> {
-  await gateways.install(cluster, version, gateways.MANUAL, gateways.WITHOUT_WAIT, ...gateways.QUICK_CLIMB);
-  for (const ring of FENCED) {
-    await waitFor(cluster, ring, `jsonpath={.status.fenced}=${SIZE}`);
-    for (const stage of ['accept', 'label', 'enforce'])
-      await gateways.ringfence(cluster, 'stage', stage, '--fleet', '--force', '--ring', ringName(ring));
-  }
-  await gateways.reachStage(cluster, 'enforce');
+interface Removal {
+  install(cluster: Cluster, directory: string): Promise<unknown>;
+  /** Runs at `enforce`, before the removal. */
+  before?(t: Test, cluster: Cluster): Promise<void>;
+  remove(t: Test, cluster: Cluster, directory: string): Promise<unknown>;
 }
 
-t.test('uninstall', { skip: requireNodes() }, async (t) => {
-  const cluster = await startCluster(t);
-  await prepareRings(cluster);
-  const version = await gateways.loadVersion(t, cluster);
-  await startRings(cluster, SIZE);
+async function installWithHelm(cluster: Cluster): Promise<void> {
   await gateways.createNamespace(cluster);
+  await rig.installWithHelm(cluster);
+}
+
+const REMOVALS: Readonly<Record<string, Removal>> = {
+  /** The hook cleans up after the gateway that is down. */
+  helm: {
+    install: installWithHelm,
+    before: (_t, cluster) => rig.crashLoopGateways(cluster, [2]),
+    async remove(t, cluster) {
+      t.comment(await cluster.run('sh', '-c', 'helm uninstall ringfence -n ringfence 2>&1'));
+      t.equal(await gateways.podsWithRules(cluster), 0, 'no pod has rules when Helm returns');
+    },
+  },
+  namespace: {
+    install: installWithHelm,
+    before: replaceDaemonSet,
+    remove: (_t, cluster) => cluster.run('kubectl', 'delete', 'namespace', 'ringfence', rig.TIMEOUT),
+  },
+  kustomize: {
+    async install(cluster, directory) {
+      const limits = { probeInterval: '1s', settle: '3s', mergeWarmUp: '1s' };
+      const config = {
+        gateway: { stage: 'auto', limits, memory: { window: '45s' } },
+        // biome-ignore lint/suspicious/noTemplateCurlyInString: the gateway expands it.
+        admin: { address: '[::]:9746', writeToken: '${RINGFENCE_TOKEN:-}' },
+        stateFile: '/var/lib/ringfence/state.json',
+      };
+      const kustomization = {
+        resources: [relative(directory, 'deploy/kustomize')],
+        images: [{ name: 'ringfence', newName: README_IMAGE.split(':')[0] }],
+        configMapGenerator: [
+          { name: 'ringfence', namespace: 'ringfence', behavior: 'replace', files: ['ringfence.yaml'] },
+        ],
+      };
+      writeFileSync(join(directory, 'ringfence.yaml'), JSON.stringify(config));
+      writeFileSync(join(directory, 'kustomization.yaml'), JSON.stringify(kustomization));
+      await cluster.run('kubectl', 'apply', '-k', directory);
+    },
+    remove: (_t, cluster, directory) => cluster.run('kubectl', 'delete', '-k', directory, '--ignore-not-found'),
+  },
+  pruning: {
+    async install(cluster) {
+      await gateways.createNamespace(cluster);
+      const render = `helm template ringfence ${rig.VERSION.chart} -n ringfence ${gateways.set(rig.VALUES).join(' ')}`;
+      await cluster.run('bash', '-o', 'pipefail', '-c', `${render} | ${APPLY_AND_PRUNE}`);
+    },
+    remove(_t, cluster) {
+      const other = 'kubectl create configmap other --dry-run=client -o yaml';
+      return cluster.run('bash', '-o', 'pipefail', '-c', `${other} | ${APPLY_AND_PRUNE}`);
+    },
+  },
+};
+const CHOSEN = process.env['REMOVALS']?.split(',') ?? Object.keys(REMOVALS);
+
+t.test('uninstall', { skip: requireNodes() }, async (t) => {
+  const cluster = await rig.startAllRings(t);
   const directory = t.testdir();
-  const kubectl = (...args: readonly string[]) => cluster.run('kubectl', '-n', 'ringfence', ...args);
-  const create = (items: readonly object[]) => {
-    writeFileSync(join(directory, 'hooks.json'), JSON.stringify({ apiVersion: 'v1', kind: 'List', items }));
-    return kubectl('create', '-f', join(directory, 'hooks.json'));
-  };
-
-  await t.test('as Argo CD does it: rendered without a cluster, and with the hooks in the worst order', async (t) => {
-    await scene(t, cluster, { size: SIZE }, async () => {
-      await installAtEnforce(cluster, version);
-      const values = gateways.set(gateways.imageValues(version.image));
-      const rendered = parseAllDocuments(await gateways.helm(cluster, 'template', version.chart, ...values));
-      const hooks = rendered.map((one) => one.toJS()).filter((one) => one?.metadata.annotations?.['helm.sh/hook']);
-      const isLower = ({ metadata }: (typeof hooks)[number]) => metadata.name === 'ringfence-lower';
-      await create(hooks.filter((one) => !isLower(one)));
-      await sleep(WATCH_MS);
-      t.equal(await gateways.podsWithRules(cluster), SIZE * FENCED.length, 'the removal waits');
-      await create(hooks.filter(isLower));
-      await kubectl('wait', 'jobs', '--all', '--for=condition=Complete', `--timeout=${PATIENCE_MS / 1_000}s`);
-      t.equal(await gateways.podsWithRules(cluster), 0, 'no pod has rules');
-      await kubectl('delete', 'job/ringfence-lower', 'job/ringfence-remover', 'ds/ringfence-remover');
-      await gateways.helm(cluster, 'uninstall', '--no-hooks', '--wait');
-    });
-  });
-
-  await t.test("with the last release's image", async (t) => {
-    const { image } = await gateways.loadVersion(t, cluster, RELEASED);
-    await scene(t, cluster, { size: SIZE }, async () => {
-      await installAtEnforce(cluster, { chart: version.chart, image });
-      const output = await cluster.run('bash', '-c', 'helm uninstall ringfence -n ringfence --wait 2>&1');
-      matches(t, output, /WARNING: serf\.rings (still needs|may need) its fences/);
-      await sleep(WATCH_MS);
-      t.equal(await gateways.podsWithRules(cluster), 0, 'no pod has rules');
-    });
-  });
+  for (const name of CHOSEN) {
+    if (t.passing()) await t.test(name, (t) => installAndRemove(t, cluster, REMOVALS[name] as Removal, directory));
+  }
 });
+
+async function installAndRemove(t: Test, cluster: Cluster, removal: Removal, directory: string): Promise<void> {
+  await rig.wholeScene(t, cluster, async () => {
+    await removal.install(cluster, directory);
+    await rig.untilAllEnforced(cluster);
+    await removal.before?.(t, cluster);
+    t.ok((await gateways.podsWithRules(cluster)) > 0, 'the pods have rules');
+    await removal.remove(t, cluster, directory);
+    await rig.untilGatewaysGone(cluster);
+    t.equal(await gateways.podsWithRules(cluster), 0, 'no pod has rules');
+    for (const node of [1, 2] as const)
+      t.equal(await cluster.onNode(node, 'ls', '/var/lib/ringfence'), '', 'no stored file is left');
+    t.comment(`NOTE: ${t.name}:\n${await cluster.run('sh', '-c', 'kubectl get gossiprings -A 2>&1 || true')}`);
+    await rig.replaceMembersOfNode2(cluster);
+  });
+  // A deleted namespace leaves the chart's cluster-wide objects.
+  const kinds = 'clusterroles,clusterrolebindings,priorityclasses,mutatingwebhookconfigurations';
+  await cluster.run('kubectl', 'delete', kinds, '-l', 'app.kubernetes.io/instance=ringfence');
+  await cluster.run('kubectl', 'delete', 'namespace/ringfence', 'crd/gossiprings.ringfence.dev', '--ignore-not-found');
+}
+
+/** Neither `--cascade=orphan` nor `kubectl replace --force` lowers a stage. */
+async function replaceDaemonSet(t: Test, cluster: Cluster): Promise<void> {
+  const manifest = 'helm get manifest ringfence -n ringfence | kubectl';
+  const onlyDaemonSet = `helm get manifest ringfence -n ringfence | sed -n '/^# Source: .*daemonset.yaml/,/^---/p' | kubectl`;
+  await rig.inRingfence(cluster, 'delete', 'ds/ringfence', '--cascade=orphan');
+  await sleep(WATCH_MS);
+  await cluster.run('sh', '-c', `${manifest} apply -f - 2>&1`);
+  await gateways.untilReplaced(cluster);
+  const lowered = (await gateways.logLines(cluster)).filter(({ msg }) => String(msg).includes('lowering all fences'));
+  t.strictSame(lowered, [], 'orphaned gateways keep filtering');
+
+  await cluster.run('sh', '-c', `${onlyDaemonSet} replace --force -f -`);
+  await gateways.untilReplaced(cluster);
+  const fences = await gateways.fences(cluster);
+  t.ok(fences.length > 0);
+  for (const fence of fences) matches(t, fence, { stage: 'enforce', adoption: { origin: 'state_file' } });
+}

@@ -135,9 +135,9 @@ export async function logLines(cluster: Cluster): Promise<readonly ({ time: stri
   return text.split('\n').flatMap((line) => (line.startsWith('{') ? JSON.parse(line) : []));
 }
 
-/** Counts Ringfence's nftables tables in the pods of all nodes. */
+/** Counts Ringfence's nftables tables in the pods of all nodes. A pod may end while it is read. */
 export async function podsWithRules(cluster: Cluster): Promise<number> {
-  const list = 'for pod in /run/netns/*; do nsenter --net=$pod nft list tables; done';
+  const list = 'for pod in /run/netns/*; do nsenter --net=$pod nft list tables || { sleep 1; [ ! -e $pod ]; }; done';
   const tables = await Promise.all(NODES.map((node) => cluster.onNode(node, 'sh', '-ec', list)));
   return tables.join('').match(/ringfence/g)?.length ?? 0;
 }
