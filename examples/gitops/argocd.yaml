@@ -20,8 +20,7 @@ spec:
     server: https://kubernetes.default.svc
     namespace: ringfence
   syncPolicy:
-    # Pruning skips the hook that removes the nftables rules from the members' pods.
-    automated: { prune: false, selfHeal: true }
+    automated: { prune: true, selfHeal: true }
     syncOptions: [CreateNamespace=true]
     managedNamespaceMetadata:
       labels: { pod-security.kubernetes.io/enforce: privileged }

@@ -7,9 +7,10 @@ import { CHART_RINGS, startChartRing } from '../kubernetes/rig/nodes/chart-rings
 import { type Cluster, sleep, startCluster } from '../kubernetes/rig/nodes/cluster.ts';
 import { fillNodes, podsOf, runOf } from '../kubernetes/rig/nodes/full-nodes.ts';
 import { imageIn, metricsPages, reachStage } from '../kubernetes/rig/nodes/gateways.ts';
-import { ringName, waitFor } from '../kubernetes/rig/nodes/ring-objects.ts';
+import { waitFor } from '../kubernetes/rig/nodes/ring-objects.ts';
 import { FENCED, prepareRings, RINGS, type Ring } from '../kubernetes/rig/nodes/rings.ts';
 import { scene, startRings } from '../kubernetes/rig/nodes/scene.ts';
+import { installPackage } from '../lab/package.ts';
 import { requireNodes } from '../lab/tools.ts';
 
 const skip = requireNodes();
@@ -23,6 +24,7 @@ const INSTALL = /^## Install\n([\s\S]*?)^## /m.exec(readFileSync('README.md', 'u
 const COMMANDS = [...INSTALL.matchAll(/^(?:kubectl|helm) .*/gm)].map(([line]) => line);
 
 t.test('the README on full nodes', { skip }, async (t) => {
+  const bin = installPackage(t);
   const cluster = await startCluster(t);
   await prepareRings(cluster);
   // No Docker engine runs here and the nodes can pull nothing, so they get the image under the README's name.
@@ -33,7 +35,7 @@ t.test('the README on full nodes', { skip }, async (t) => {
 
   const effects = new Map<string, (t: Test) => Promise<void>>([
     ['helm install', (t) => expectEnforce(t, cluster)],
-    ['--fleet --force', () => waitFor(cluster, DSKIT, 'jsonpath={.status.heldAt}=observe')],
+    ['ringfence off', () => waitFor(cluster, DSKIT, 'jsonpath={.status.verdict}=Off')],
     ['helm uninstall', async () => {}],
   ]);
   for (const command of COMMANDS) {
@@ -44,7 +46,7 @@ t.test('the README on full nodes', { skip }, async (t) => {
         ({ metadata }) => words !== 'helm uninstall' || metadata.namespace !== 'ringfence',
       );
       await scene(t, cluster, { size: SIZE, rings: [...RINGS, ...CHART_RINGS], isQuiet: true }, async () => {
-        await cluster.run('bash', '-c', command.replace(/\bNAME\b/, ringName(DSKIT)));
+        await cluster.run('bash', '-c', `PATH="$0:$PATH"; ${command}`, bin);
         await effect?.(t).then(() => sleep(WATCH_MS));
       });
       const running = (await podsOf(cluster)).map(runOf);
