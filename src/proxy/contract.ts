@@ -16,6 +16,7 @@ import type { RejectReason } from '../core/policy/reason.ts';
 import type { Stage, WhenDown } from '../core/policy/stage.ts';
 import type { Keyring } from '../core/protocol/encryption.ts';
 import type { DatagramSizes } from '../core/protocol/label.ts';
+import type { ProofReceiver } from '../core/protocol/member-proof.ts';
 import type { Transport, TransportSetting } from '../core/protocol/stream-header.ts';
 import type { Resettable, StreamSocket } from './tcp/socket.ts';
 import type { TlsTerms } from './tls/tls-socket.ts';
@@ -106,6 +107,9 @@ export interface KnownAddresses {
   /** Set if the app speaks TLS that the fence does not terminate, so that only addresses identify members. */
   readonly isTlsUnread?: boolean;
 }
+
+/** Another pod of the ring, at one of its addresses and its gossip port. */
+export interface PeerPod extends Endpoint, ProofReceiver {}
 
 /** A period in which the fence was dead, frozen or short of CPU, so that the kernel fallback filtered its gossip. */
 export interface Absence {
@@ -419,6 +423,11 @@ export interface DataPath {
    * the promise might never settle.
    */
   proveRules?(gossipFamilies: readonly (4 | 6)[]): Promise<string | undefined>;
+  /**
+   * Sets the pods to which the fence keeps proving that its app is a member, so that their kernel fallback passes its
+   * gossip. The proofs that are due are sent at once.
+   */
+  setPeerPods?(pods: readonly PeerPod[]): void;
   /**
    * Tells the nftables rules of all the ring's members that Ringfence is being turned off or removed. Rules whose fence
    * is down then pass all gossip until a fence returns. Rules beside a running fence ignore it. The message can be

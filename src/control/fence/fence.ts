@@ -38,6 +38,7 @@ import { mergeAlarmsOf, mergeWarningsOf } from './merge-findings.ts';
 import { composeNeighbours } from './neighbours.ts';
 import { isAdvancing } from './pace.ts';
 import type { FenceEnv, FenceParts, FenceRing } from './parts.ts';
+import { PeerPods } from './peer-pods.ts';
 import { admissionSettings, PendingStage } from './reconfigure.ts';
 import { composeRepairs, type Repairs } from './repairs.ts';
 import { applyRules, FenceRuleSet, policyOf } from './rules.ts';
@@ -75,6 +76,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState {
   readonly symptoms: SymptomWatch;
   readonly unstoppedPeers: UnstoppedPeers;
   readonly rest: ScanThrottle;
+  readonly peerPods: PeerPods;
   readonly path: Path;
   readonly engineReason: string;
   readonly counterBuffers: FenceParts['counterBuffers'];
@@ -168,6 +170,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState {
     this.#cutOffs = composeCutOffWatch(parts, adoption, this.#repairs.vetoed);
     this.#neighbours = composeNeighbours(parts, adoption);
     this.#syncKernelFallback = createKernelFallbackSync(parts, adoption.evidence, before);
+    this.peerPods = new PeerPods(parts, adoption);
     this.#kernelPath = new KernelPath(parts, adoption);
     this.#advertisedPort = new AdvertisedPortCheck(parts);
     this.symptoms = new SymptomWatch(parts, adoption);
@@ -449,6 +452,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState {
     this.symptoms.tick(isScanning);
     if (!isScanning) return;
     this.#syncKernelFallback();
+    this.peerPods.publishChanges();
     this.app.recheck();
     void this.#cutOffs.tick();
     if (this.config.stripsOtherRings && this.rules.current.policy.stage !== 'observe') void this.#neighbours?.poll();

@@ -198,6 +198,8 @@ export async function guardPod(kernel: PodKernel, configs: readonly FenceConfig[
     ringPorts.keepInstalled();
     startLog.flush();
     for (const fence of fences) if (fence.env.ringPorts?.().intercepted.length) logRingPorts(fence);
+    // The API releases the waiting app. Members whose fence is down must know the app before it joins them.
+    for (const fence of fences) fence.peerPods.publish();
     peerApi = await startPeerApi(kernel, fences, env);
     watch = watchRules(fences, families, env.clock, env.log);
   };
@@ -341,7 +343,9 @@ function portsOf({ mode, streams }: FenceConfig): FencePorts {
 function rulesFor(fences: readonly Fence[], ringPorts: RingPortsByFence = new Map()): InterceptOptions {
   const ports = fences.map((fence): FencePorts => {
     const own = portsOf(fence.config);
-    return { ...own, ringPorts: ringPorts.get(own.port) ?? [], isObserving: isObserving([fence]) };
+    const { podUid } = fence.env;
+    const receiver = podUid === undefined ? undefined : { ring: fence.config.cluster, podUid };
+    return { ...own, receiver, ringPorts: ringPorts.get(own.port) ?? [], isObserving: isObserving([fence]) };
   });
   const uid = (fences[0]?.config.mode as TransparentMode | undefined)?.uid ?? 0;
   return { fences: ports, uid, marksSockets: true };

@@ -253,6 +253,8 @@ export function createTransparentPath(
     async hasSecondGateway() {
       return hasSecondGateway({ ...options, calls: inNamespace(await loadSyscalls(), network.namespace), families });
     },
+    setPeerPods: (pods) => fence?.setPeerPods(pods),
+    releasePeers: () => fence?.releasePeers(),
     rulesChanged: () => fence?.takeRules(worker.rules()) ?? Promise.resolve(),
     answered(address) {
       context.pendingFrames.answered(address);

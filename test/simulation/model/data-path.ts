@@ -5,13 +5,14 @@ import type { PathParts } from '../../../src/control/fence/engines.ts';
 import type { Direction } from '../../../src/core/policy/decide.ts';
 import type { Stage } from '../../../src/core/policy/stage.ts';
 import { type AppHealth, createAppHealth } from '../../../src/proxy/app.ts';
-import type { Cut, DataPath, Endpoint, NotReady, OpenCounts } from '../../../src/proxy/contract.ts';
+import type { Cut, DataPath, Endpoint, NotReady, OpenCounts, PeerPod } from '../../../src/proxy/contract.ts';
 import { Remotes } from '../../../src/proxy/listen/sessions.ts';
 import { createPacketGate, type PacketGate, passedPacket } from '../../../src/proxy/packets.ts';
 import { NodeSocket } from '../../../src/proxy/tcp/node-sockets.ts';
 import { createStreams, type Streams } from '../../../src/proxy/tcp/streams.ts';
 import type { Timers } from '../../../src/proxy/timers.ts';
-import { CATCH_UP_MS, LONG_STALL_MS } from '../../../src/proxy/transparent/thread/loop.ts';
+import { FIRST_REPEAT_MS, ProofSchedule, provesMembership } from '../../../src/proxy/transparent/hold/proof-schedule.ts';
+import { CATCH_UP_MS, STALL_MS } from '../../../src/proxy/transparent/thread/catch-up.ts';
 import { dial, type Listener } from './network.ts';
 import type { SimulatedProcess } from './process.ts';
 import { GOSSIP_PORT, type Sandbox } from './sandbox.ts';
@@ -27,6 +28,8 @@ export class MemoryPath implements DataPath {
   readonly #streams: Streams;
   readonly #gates: Readonly<Record<Direction, PacketGate>>;
   readonly #remotes = new Remotes();
+  readonly #proofs = new ProofSchedule((kind, pod) => this.#sandbox.sendProof(kind, pod));
+  #cancelProofs = (): void => {};
   #isStopped = false;
   #allowsAll = false;
   #stopAppChecks = (): void => {};
@@ -53,10 +56,10 @@ export class MemoryPath implements DataPath {
     return !this.#isStopped && this.process.isRunning && this.#pauseLeftMs() <= 0;
   }
 
-  /** After a long stall, the engine's loop gives the main thread time to update the rules. */
+  /** After a stall, the engine's loop gives the main thread time to update the rules. The model always takes the longest time. */
   #pauseLeftMs(): number {
     const { fromMs, untilMs } = this.process.lastFreeze;
-    return untilMs - fromMs >= LONG_STALL_MS ? untilMs + CATCH_UP_MS - this.process.clock.now() : 0;
+    return untilMs - fromMs >= STALL_MS ? untilMs + CATCH_UP_MS - this.process.clock.now() : 0;
   }
 
   #afterPause(act: () => void): void {
@@ -134,6 +137,26 @@ export class MemoryPath implements DataPath {
     };
   }
 
+  setPeerPods(pods: readonly PeerPod[]): void {
+    this.#proofs.setPods(pods);
+    this.#sendProofs();
+  }
+
+  releasePeers(): void {
+    if (!this.#isStopped) this.#proofs.release();
+  }
+
+  /** The engine does this at each renewal of its lease. The model skips the renewals at which nothing is due. */
+  #sendProofs(): void {
+    const { clock } = this.process;
+    this.#cancelProofs();
+    if (this.#isStopped || this.#proofs.dueMs === Number.POSITIVE_INFINITY) return;
+    const isProving = this.#sandbox.hasRules && provesMembership(this.#parts.worker.rules(), { whenDown: undefined });
+    if (isProving) this.#proofs.step(clock.now(), (address) => this.isMember(address));
+    const waitMs = Math.max(FIRST_REPEAT_MS, this.#proofs.dueMs - clock.now());
+    if (isProving && Number.isFinite(waitMs)) this.#cancelProofs = clock.after(waitMs, () => this.#sendProofs());
+  }
+
   async start(): Promise<void> {
     this.#sandbox.path = this;
     this.#checkApp();
@@ -143,6 +166,7 @@ export class MemoryPath implements DataPath {
   async stop(): Promise<Cut> {
     this.#isStopped = true;
     this.#stopAppChecks();
+    this.#cancelProofs();
     return { streams: this.#streams.stop(), sessions: 0 };
   }
 
@@ -183,9 +207,11 @@ export class MemoryPath implements DataPath {
     this.#parts.context.pendingFrames.answered(address);
   }
 
-  // The rest concerns the engine's thread and the flood guard, which this path does not have.
+  async rulesChanged(): Promise<void> {
+    this.#sendProofs();
+  }
 
-  async rulesChanged(): Promise<void> {}
+  // The rest concerns the engine's thread and the flood guard, which this path does not have.
 
   payloadRulesChanged(): void {}
 
@@ -201,6 +227,7 @@ export class MemoryPath implements DataPath {
 
   #checkApp(): void {
     this.#allowsAll = false;
+    this.#sandbox.forgetProven((address) => this.isMember(address));
     if (this.isPortClosed()) this.#health.failed(`nothing listens on TCP port ${GOSSIP_PORT}`);
     else this.#health.connected();
   }

@@ -118,7 +118,10 @@ export class SimulatedGatewayNode implements GatewayNode {
       network,
       // No other program takes a gossip port here. Only a pod that has rules can tell that.
       watchPorts: () => ({ isTaken: () => (sandbox.hasRules ? false : undefined), close() {} }),
-      installRules: () => setRules(true),
+      installRules: ({ fences }) => {
+        sandbox.receiver = fences[0]?.receiver;
+        return setRules(true);
+      },
       installWatchRulesOnly: async () => void (await setRules(false)),
       removeRules: () => setRules(false),
       allowAll: async () => {

@@ -4,17 +4,48 @@
  */
 
 import type { Socket } from 'node:net';
-import type { Endpoint } from '../../../src/proxy/contract.ts';
+import { type ProofKind, type ProofReceiver, proofFor } from '../../../src/core/protocol/member-proof.ts';
+import type { Endpoint, PeerPod } from '../../../src/proxy/contract.ts';
 import type { MemoryPath } from './data-path.ts';
 import { dial, Host, latencyMs, type SynOutcome } from './network.ts';
 import type { SimulatedProcess } from './process.ts';
 
 export const GOSSIP_PORT = 7946;
+const MEMBER_TIMEOUT_MS = 900_000;
 
 export class Sandbox extends Host {
   hasRules = false;
   /** The data path that started last. The kernel keeps its stage and its members after it has stopped. */
   path: MemoryPath | undefined;
+  /** Identifies the proofs that the rules accept. */
+  receiver: ProofReceiver | undefined;
+  /** When each address last proved its membership while the fence was down. */
+  readonly #provenMs = new Map<string, number>();
+
+  /** Sends a proof in a SYN. */
+  sendProof(kind: ProofKind, pod: PeerPod): void {
+    const peer = this.reachablePeer('tcp', pod);
+    if (peer instanceof Sandbox && pod.port === GOSSIP_PORT) peer.#receiveProof(proofFor(kind, pod), this.address);
+  }
+
+  #receiveProof(proof: Buffer, from: string): void {
+    const { path, receiver } = this;
+    if (!this.hasRules || receiver === undefined || path === undefined || path.isResponsive) return;
+    if (proof.equals(proofFor('member', receiver))) this.#provenMs.set(from, path.process.clock.now());
+    if (proof.equals(proofFor('release', receiver))) path.allowAll();
+  }
+
+  /** A running fence takes charge of the members that it knows, and removes them from the kernel when they leave. */
+  forgetProven(isKnownToFence: (address: string) => boolean): void {
+    for (const address of this.#provenMs.keys()) if (isKnownToFence(address)) this.#provenMs.delete(address);
+  }
+
+  #hasMember(address: string): boolean {
+    const { path } = this;
+    if (path === undefined) return false;
+    const provenMs = this.#provenMs.get(address) ?? Number.NEGATIVE_INFINITY;
+    return path.isMember(address) || path.process.clock.now() - provenMs < MEMBER_TIMEOUT_MS;
+  }
 
   /** Sends a datagram from the app's gossip port. */
   sendGossip(to: Endpoint, datagram: Uint8Array): void {
@@ -64,7 +95,7 @@ export class Sandbox extends Host {
   /** The fallback passes a member only if its packets have DSCP marks, which the rules of a pod add for that pod's own members. */
   #isMutualMember(peer: Host | undefined): peer is Sandbox {
     if (!(peer instanceof Sandbox) || !this.hasRules || !peer.hasRules) return false;
-    return this.path?.isMember(peer.address) === true && peer.path?.isMember(this.address) === true;
+    return this.#hasMember(peer.address) && peer.#hasMember(this.address);
   }
 
   /** An app whose fence is down cannot add or remove the ring's label, so the kernels of the other members let it gossip without one. */

@@ -28,6 +28,8 @@ export const STEPS_PER_ROUND = 100;
 
 export interface KernelSync {
   step(rules: FenceRules): void;
+  /** Whether the address is one of the fence's members, and has been sent to the kernel. */
+  hasSent(address: string): boolean;
   /** Call this when the kernel has lost its state. The following calls to `step` then resend all flags and members. */
   forget(): void;
 }
@@ -99,6 +101,7 @@ export function createKernelSync(
       if (isFirst) beginRound();
       else continueRound(rules);
     },
+    hasSent: (address) => orders.has(address) && !changes.has(address),
     forget() {
       sentRules = undefined;
       orders = new Map();

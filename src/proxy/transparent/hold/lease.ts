@@ -12,6 +12,7 @@ import type { Timers } from '../../timers.ts';
 import type { HoldChannel } from './channel.ts';
 import { createKernelSync } from './kernel-sync.ts';
 import { factOrder, type KernelNote, LEASE_MS, ORDER, writeOrder } from './messages.ts';
+import { type ProofSchedule, provesMembership } from './proof-schedule.ts';
 
 /**
  * How often a fence renews its lease, which tells the kernel that the fence is running. Each renewal wakes the thread,
@@ -61,6 +62,7 @@ export interface LeaseOptions {
   readonly channel: HoldChannel;
   readonly settings: HoldSettings;
   readonly renewals: Renewals;
+  readonly proofs: Pick<ProofSchedule, 'step'>;
   now(): number;
   /**
    * Returns the wall clock time. The fence stores the time of its last renewal in the kernel for the next process to
@@ -83,11 +85,15 @@ export interface LeaseOptions {
   onUnmarked(addresses: readonly string[]): void;
 }
 
-/**
- * Starts renewing the lease, which tells the kernel that the fence is running. Returns a function that stops the
- * renewals. The lease then expires automatically.
- */
-export function keepLease(options: LeaseOptions): () => void {
+export interface KeptLease {
+  /** Renews the lease and updates the kernel now, ahead of the next renewal. */
+  renew(): void;
+  /** Stops the renewals. The lease then expires automatically. */
+  stop(): void;
+}
+
+/** Starts renewing the lease, which tells the kernel that the fence is running. */
+export function keepLease(options: LeaseOptions): KeptLease {
   const { channel, renewals, now, rules, onAbsence } = options;
   const sync = createKernelSync(channel, options.settings, options.onUnmarked);
   let tickMs = now();
@@ -130,6 +136,7 @@ export function keepLease(options: LeaseOptions): () => void {
     options.onRules(isTaken);
     if (!isTaken) return;
     if (!rules().starting) sync.step(rules());
+    if (provesMembership(rules(), options.settings)) options.proofs.step(nowMs, sync.hasSent);
     if (!isSteady && nowMs - (accountedMs ?? nowMs) < REPORT_EVERY_MS) return;
     if (hasLapsed) {
       const absence = readAbsence(channel, accountedMs, nowMs, aheadMs);
@@ -140,7 +147,7 @@ export function keepLease(options: LeaseOptions): () => void {
     hasLapsed = !isSteady;
   };
   tick();
-  return renewals(tick);
+  return { renew: tick, stop: renewals(tick) };
 }
 
 function secondsOf(ms: number): number {

@@ -1,5 +1,6 @@
 /** Types, constants and nftables text helpers that the kernel fallback's rules share. */
 import { UDP_HEADER_BYTES } from '../../../core/protocol/limits.ts';
+import type { ProofReceiver } from '../../../core/protocol/member-proof.ts';
 import type { Marks } from '../kernel/layout.ts';
 
 export const FAMILIES = [
@@ -19,6 +20,7 @@ export interface HeldFence {
    * to members.
    */
   readonly ringTag?: number | undefined;
+  readonly receiver?: ProofReceiver | undefined;
 }
 
 export interface HoldOptions {
@@ -39,6 +41,11 @@ export interface HoldOptions {
  * programs in a pod are unlikely to use this value.
  */
 export const heldMark = (port: number): string => `0x7266${port.toString(16).padStart(4, '0')}`;
+/**
+ * The conntrack mark for a connection that an unknown peer opens while the fence is dead. A kubelet probe is one
+ * example. The rules let the app answer the SYN, but drop the final ACK of the handshake.
+ */
+export const PROBED = heldMark(0);
 /**
  * Returns the conntrack mark for a connection on the kernel path, which bypasses a running fence. The mark stays for
  * the life of the connection.

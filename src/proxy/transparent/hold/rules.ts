@@ -6,13 +6,15 @@
  * the fence. The fence also stores a list of members and some flags (FACTS in messages.ts) in the kernel. Once the
  * lease has expired, the kernel forwards the gossip of those members, if the flags allow it.
  *
- * order-rules.ts executes the fence's commands, and mark-rules.ts writes and reads the DSCP marks.
+ * order-rules.ts executes the fence's commands, mark-rules.ts writes and reads the DSCP marks, and proof-rules.ts
+ * learns new members while the fence is down.
  */
 import { markText } from '../kernel/layout.ts';
 import { kernelPathRules, kernelPathSets } from './kernel-path-rules.ts';
 import { ANY_DSCP, DSCP, markingChains, markReadingChains } from './mark-rules.ts';
 import { CLEARED_TO_ALLOW_ALL, FACTS, LEASE_MS, MAGIC, NOTES, SELF_TEST_MAGIC_AT, SELF_TEST_START } from './messages.ts';
 import { counterChains, orderChains, sharedOrderChains } from './order-rules.ts';
+import { proofRules } from './proof-rules.ts';
 import {
   chain,
   expiring,
@@ -25,17 +27,12 @@ import {
   kernelPathMark,
   LASTING,
   MEMBER_TIMEOUT,
+  PROBED,
   payloadField,
   type RuleFamily,
   section,
   set,
 } from './rule-parts.ts';
-
-/**
- * The conntrack mark for a connection that an unknown peer opens while the fence is dead. A kubelet probe is one
- * example. The rules let the app answer the SYN, but drop the final ACK of the handshake.
- */
-const PROBED = heldMark(0);
 
 /**
  * How long the kernel remembers that a peer's fence is down. During that time, the app's frames to that peer bypass
@@ -109,6 +106,7 @@ export function holdRules(options: HoldOptions): HoldRules {
   const bypassing = [PROBED, ...fences.flatMap(({ port }) => [heldMark(port), kernelPathMark(port)])];
   const connectionMarks = `ct mark { ${bypassing.join(', ')} }`;
   const kernelPaths = fences.map((fence) => kernelPathRules(fence, options.sendsDscp));
+  const proofs = fences.map(proofRules);
   const drain = each(({ port }) => `ct mark ${heldMark(port)} jump drain_${port}`);
   const ofFence = `meta l4proto udp meta skuid ${uids}`;
   const isOrder = `meta mark { ${toFence}, ${markText(options.marks.toRules)} } ${ofFence} ${payloadField(0, 4)} ${MAGIC}`;
@@ -120,6 +118,7 @@ export function holdRules(options: HoldOptions): HoldRules {
         'Kernel fallback: forward gossip of members while the fence is down',
         fences.flatMap((fence) => fallbackChains(fence, options.sendsDscp)).join(''),
       ),
+      section("Act on other fences' proofs while the fence is down", proofs.flatMap(({ chains }) => chains).join('')),
       section('Read and write DSCP marks', [...fences.flatMap(markReadingChains), ...markingChains(options)].join('')),
       section(
         'Kernel path: forward connections between members beside a running fence',
@@ -157,6 +156,7 @@ export function holdRules(options: HoldOptions): HoldRules {
     ],
     inputTcp: [
       `${IS_SYN} ${connectionMarks} ct mark set 0x0`,
+      ...proofs.flatMap(({ input }) => input),
       ...each(({ port }) => `tcp dport ${port} tcp flags syn jump read_marks_${port}`),
       ...each(({ port, gossipPorts }) => `tcp sport ${gossipPorts} tcp flags syn jump read_marks_${port}`),
       ...kernelPaths.flatMap(({ input }) => input),
@@ -169,7 +169,7 @@ export function holdRules(options: HoldOptions): HoldRules {
       ...each(({ port }) => `udp dport ${port} jump hold_in_${port}`),
     ],
     inputIcmp: each(({ port }) => `jump read_icmp_${port}`),
-    noSocket: (port) => [`jump no_socket_${port}`],
+    noSocket: (port) => [...new Set(proofs.flatMap(({ noSocket }) => noSocket)), `jump no_socket_${port}`],
     unlessObserving: (port) => `${FACT} != @observing_${port} `,
   };
 }

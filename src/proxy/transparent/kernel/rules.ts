@@ -29,6 +29,7 @@
 
 import { hash } from 'node:crypto';
 import type { Cidr } from '../../../core/policy/admission.ts';
+import type { ProofReceiver } from '../../../core/protocol/member-proof.ts';
 import type { HoldSettings } from '../../contract.ts';
 import { chain, section } from '../hold/rule-parts.ts';
 import { allowAllFacts, endObserving, firstFacts, type HoldRules, holdRules, NO_HOLD_RULES } from '../hold/rules.ts';
@@ -60,6 +61,8 @@ export interface FencePorts extends PortsWithRing {
    * to members.
    */
   readonly ringTag?: number | undefined;
+  /** At a gateway: identifies the proofs that the rules accept (protocol/member-proof.ts). */
+  readonly receiver?: ProofReceiver | undefined;
   /** On a host, the user id of the app. Either all fences of a namespace have one, or none has. */
   readonly appUid?: number | undefined;
   /** On a host, the networks on the fence's allowlist. They identify the interfaces that carry the ring's gossip. */
@@ -334,6 +337,7 @@ function holdOf(options: InterceptOptions): HoldRules {
     gossipPorts: allGossipPorts([fence]),
     failOpen: fence.whenDown === 'open',
     ringTag: fence.ringTag,
+    receiver: fence.receiver,
   }));
   const { marks } = layoutOf(options);
   return holdRules({ fences: held, uid, marksSockets, marks, sendsDscp: without !== 'marks' });

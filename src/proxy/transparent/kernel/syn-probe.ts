@@ -14,7 +14,7 @@ const IPV4_CHECKSUM_AT = 10;
 const HOP_LIMIT = 64;
 const ETHER_TYPES = { 4: 0x0800, 6: 0x86dd } as const;
 const LOOPBACK_INDEX = 1;
-const TCP_HEADER_BYTES = 20;
+export const TCP_HEADER_BYTES = 20;
 /** Offsets in a TCP header (RFC 9293, 3.1). */
 const AT = { sourcePort: 0, port: 2, sequence: 4, words: 12, flags: 13, window: 14, checksum: 16 } as const;
 const SYN = 0x02;
@@ -96,8 +96,9 @@ function checksumOf(covered: Buffer): number {
   return 0xffff - (sum % 0xffff);
 }
 
-export function synOf({ sourcePort, port, sequence, ...ends }: Syn): Buffer {
-  const syn = Buffer.alloc(TCP_HEADER_BYTES);
+/** `payload` must be short, and have an even length. */
+export function synOf({ sourcePort, port, sequence, ...ends }: Syn, payload: Uint8Array = Buffer.alloc(0)): Buffer {
+  const syn = Buffer.concat([Buffer.alloc(TCP_HEADER_BYTES), payload]);
   syn.writeUInt16BE(sourcePort, AT.sourcePort);
   syn.writeUInt16BE(port, AT.port);
   syn.writeUInt32BE(sequence, AT.sequence);
@@ -105,7 +106,7 @@ export function synOf({ sourcePort, port, sequence, ...ends }: Syn): Buffer {
   syn.writeUInt8(SYN, AT.flags);
   syn.writeUInt16BE(0xffff, AT.window);
   // The checksum also covers both addresses, the protocol and the length.
-  const covered = Buffer.concat([addressesOf(ends), Buffer.of(0, IPPROTO_TCP, 0, TCP_HEADER_BYTES), syn]);
+  const covered = Buffer.concat([addressesOf(ends), Buffer.of(0, IPPROTO_TCP, 0, syn.length), syn]);
   syn.writeUInt16BE(checksumOf(covered), AT.checksum);
   return syn;
 }

@@ -12,11 +12,13 @@ import {
   type FenceContext,
   type FenceRules,
   type PayloadRules,
+  type PeerPod,
   StartError,
   type UnclearPeer,
 } from '../../contract.ts';
 import { createNonces } from '../kernel/self-test.ts';
 import type { Family } from '../syscalls.ts';
+import { resumeUnlessChanged } from './catch-up.ts';
 import type { EngineFenceStart, FromFence, FromWorker, ToFence, ToWorker } from './messages.ts';
 
 export interface LinuxEngine {
@@ -38,18 +40,24 @@ export function createLinuxEngine(): LinuxEngine {
   const fences = new Map<number, EngineFence>();
   let numbers = 0;
   let copying: { readonly to: EngineThread; stop(): void } | undefined;
+  let podsChangedMs = Number.NEGATIVE_INFINITY;
 
   const copyPods = (pods: PodDirectory, to: EngineThread): void => {
     copying?.stop();
     to.post({ type: 'pods', changes: { changed: [...pods.all()], forgotten: [] } });
     // Send pod changes to the thread in a microtask, after the other watchers have run. The fences watch the pods too,
     // and may exempt a new pod from quarantine. The thread must receive that exemption before it learns of the pod.
-    copying = { to, stop: pods.watch((changes) => queueMicrotask(() => to.post({ type: 'pods', changes }))) };
+    const stop = pods.watch((changes) => {
+      podsChangedMs = performance.now();
+      queueMicrotask(() => to.post({ type: 'pods', changes }));
+    });
+    copying = { to, stop };
   };
 
   const running = (): EngineThread => {
     thread ??= startThread({
       onMessage: (number, message) => fences.get(number)?.take(message),
+      onStalled: (stallMs, resume) => void resumeUnlessChanged(stallMs, () => podsChangedMs, resume),
       onDeath(why) {
         thread = undefined;
         for (const fence of fences.values()) fence.died(why);
@@ -194,6 +202,14 @@ export class EngineFence {
 
   takePayloadRules(payload: PayloadRules): void {
     this.#post({ type: 'payload', payload });
+  }
+
+  setPeerPods(pods: readonly PeerPod[]): void {
+    this.#post({ type: 'peer_pods', pods });
+  }
+
+  releasePeers(): void {
+    this.#post({ type: 'release_peers' });
   }
 
   /**
@@ -342,6 +358,7 @@ interface EngineThread {
 
 interface ThreadEvents {
   onMessage(fence: number, message: FromFence): void;
+  onStalled?(stallMs: number, resume: Int32Array): void;
   /** A running thread exited unexpectedly. `why` is one line. Called once. */
   onDeath(why: string): void;
 }
@@ -391,7 +408,8 @@ export function startThread(events: ThreadEvents): EngineThread {
     } else if (message.type === 'unavailable') {
       state = 'ending';
       settle(new StartError(message.code, message.message));
-    } else events.onMessage(message.fence, message);
+    } else if (message.type === 'stalled') events.onStalled?.(message.stallMs, message.resume);
+    else events.onMessage(message.fence, message);
   });
   worker.on('error', (error) => {
     why = error.message;

@@ -3,16 +3,26 @@
  * TCP, and for sending commands to the kernel fallback.
  */
 
-import type { Cut, HoldSettings } from '../../contract.ts';
+import type { Cut, HoldSettings, PeerPod } from '../../contract.ts';
 import { openHoldChannel } from '../hold/channel.ts';
 import { driveKernelPath } from '../hold/kernel-path.ts';
 import { keepLease } from '../hold/lease.ts';
+import { ProofSchedule } from '../hold/proof-schedule.ts';
+import { sendProof } from '../hold/proof-sender.ts';
 import { type OpenStreams, openRawStreams } from '../tcp/streams.ts';
 import { openPackets } from '../udp/packets.ts';
 import { STATUS } from './messages.ts';
 import type { WorkerFence } from './worker-fence.ts';
 
+interface OpenHold {
+  setPeerPods(pods: readonly PeerPod[]): void;
+  releasePeers(): void;
+  stop(): void;
+}
+
 export interface FenceSockets {
+  /** Undefined if the fence does not use the kernel fallback. */
+  readonly hold: Omit<OpenHold, 'stop'> | undefined;
   selfTest(nonce: Uint8Array): void;
   endSelfTest(nonce: Uint8Array): void;
   /** Writes the number of open TCP streams to the fence's `status`, which the main thread can read. */
@@ -28,16 +38,17 @@ export function openSockets(fence: WorkerFence): FenceSockets {
   // would be lost if UDP were not open yet.
   const packets = openPackets(fence);
   let streams: OpenStreams | undefined;
-  let endHold = () => {};
+  let hold: OpenHold | undefined;
   try {
     if (start.streams !== undefined) streams = openRawStreams(fence, start.streams);
-    if (start.hold !== undefined) endHold = openHold(fence, start.hold);
+    if (start.hold !== undefined) hold = openHold(fence, start.hold);
   } catch (error) {
     streams?.stop();
     packets.stop();
     throw error;
   }
   return {
+    hold,
     selfTest: packets.selfTest,
     endSelfTest: packets.endSelfTest,
     publish() {
@@ -47,7 +58,7 @@ export function openSockets(fence: WorkerFence): FenceSockets {
       status.set(STATUS.streamsOutbound, outbound);
     },
     stop() {
-      endHold();
+      hold?.stop();
       packets.stop();
       const cut = { streams: streams?.stop() ?? 0, sessions: 0 };
       fence.reports.flush();
@@ -59,12 +70,14 @@ export function openSockets(fence: WorkerFence): FenceSockets {
 /**
  * Starts two periodic tasks. One renews the lease, which shows the kernel that the fence is running (hold/lease.ts).
  * The other opens and closes the kernel path, which lets connections between members bypass the fence
- * (hold/kernel-path.ts). Returns a function that stops both. Throws a SystemError.
+ * (hold/kernel-path.ts). Throws a SystemError.
  */
-function openHold({ thread, start, context, rules, post, status }: WorkerFence, settings: HoldSettings): () => void {
+function openHold({ thread, start, context, rules, post, status }: WorkerFence, settings: HoldSettings): OpenHold {
   const channel = openHoldChannel(thread.calls, start.port, start.families);
-  const endLease = keepLease({
+  const proofs = new ProofSchedule((kind, pod) => sendProof(thread.calls, kind, pod));
+  const lease = keepLease({
     channel,
+    proofs,
     settings,
     rules,
     renewals: thread.renewals,
@@ -77,10 +90,17 @@ function openHold({ thread, start, context, rules, post, status }: WorkerFence, 
   });
   const drive = driveKernelPath(channel, context.counters.inKernel);
   const endKernelPath = thread.renewals(() => drive(rules().isKernelPathOpen === true, context.now()));
-  return () => {
-    endKernelPath();
-    drive(false, context.now());
-    endLease();
-    channel.close();
+  return {
+    setPeerPods(pods) {
+      proofs.setPods(pods);
+      lease.renew();
+    },
+    releasePeers: () => proofs.release(),
+    stop() {
+      endKernelPath();
+      drive(false, context.now());
+      lease.stop();
+      channel.close();
+    },
   };
 }

@@ -5,6 +5,7 @@
  */
 import { createTimerQueue } from '../../timers.ts';
 import { EPOLL_DATA_AT, EPOLL_EVENT_BYTES, type Syscalls } from '../syscalls.ts';
+import { STALL_MS } from './catch-up.ts';
 
 /** The most events that one wait returns. */
 const EVENTS_MAX = 256;
@@ -13,15 +14,6 @@ const EVENT_WORDS = EPOLL_EVENT_BYTES / 4;
 const DATA_WORD = EPOLL_DATA_AT / 4;
 /** How many rounds of deferred calls run in one iteration of the loop. Each round may defer further calls. */
 const DEFER_ROUNDS_MAX = 8;
-
-/** A turn that begins this long after the previous one follows a stall of the whole process. */
-export const LONG_STALL_MS = 5_000;
-/**
- * How long the events wait after such a stall. Connections from unknown peers have queued up meanwhile, and the main
- * thread needs a moment to learn which pods were deleted. The kernel fallback keeps forwarding the members' gossip.
- * For a member that it cannot forward, such as one without DSCP marks, the outage lasts this much longer.
- */
-export const CATCH_UP_MS = 300;
 
 export interface Watched {
   /**
@@ -58,6 +50,8 @@ export class Loop {
   #toNext: Deferred[] = [];
   #generation = 0;
   #nowMs = performance.now();
+  /** When the current turn should have run its timers at the latest. */
+  #dueMs = 0;
 
   /** Throws a SystemError. */
   constructor(calls: Syscalls) {
@@ -112,24 +106,24 @@ export class Loop {
   }
 
   /**
-   * Waits for events, at most `waitMs`. Then handles events, timers and deferred calls. After a long stall, it first
-   * waits for CATCH_UP_MS, and calls `catchUp`.
+   * Waits for events, at most `waitMs`. Then handles events, timers and deferred calls. After a stall, it calls
+   * `catchUp` before it handles another event.
    */
-  turn(waitMs: number, catchUp?: () => void): void {
+  turn(waitMs: number, catchUp?: (stallMs: number) => void): void {
     const fromLast = this.#toNext;
     this.#toNext = [];
     const nextMs = this.timers.nextMs();
     const untilTimer = nextMs === undefined ? waitMs : Math.max(0, Math.ceil(nextMs - performance.now()));
     const timeoutMs = this.#deferred.length + fromLast.length > 0 ? 0 : Math.min(waitMs, untilTimer);
     const count = this.#calls.epollWait(this.#epoll, this.#eventsAt, EVENTS_MAX, timeoutMs);
+    // The lease's renewal is one of the timers, so it is never later than the first of them.
+    this.#dueMs = Math.min(nextMs ?? Number.POSITIVE_INFINITY, this.#nowMs + waitMs);
     const previousMs = this.#nowMs;
     this.#nowMs = performance.now();
-    if (catchUp !== undefined && this.#nowMs - previousMs >= LONG_STALL_MS) {
-      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, CATCH_UP_MS);
-      this.#nowMs = performance.now();
-      catchUp();
-    }
+    this.#checkForStall(this.#nowMs, previousMs, catchUp);
     for (let i = 0; i < count; i++) {
+      // A stall can also begin while an event is handled.
+      if (i > 0) this.#checkForStall(performance.now(), this.#nowMs, catchUp);
       const at = i * EVENT_WORDS;
       const entry = this.#entries[this.#words[at + DATA_WORD] as number];
       if (entry === undefined || entry.generation !== this.#words[at + DATA_WORD + 1]) continue;
@@ -142,6 +136,13 @@ export class Loop {
       for (const one of deferred) one.later();
     }
     for (const one of fromLast) one.later();
+  }
+
+  #checkForStall(nowMs: number, sinceMs: number, catchUp: ((stallMs: number) => void) | undefined): void {
+    if (catchUp === undefined || nowMs - this.#dueMs < STALL_MS) return;
+    catchUp(nowMs - sinceMs);
+    this.#nowMs = performance.now();
+    this.#dueMs = this.#nowMs;
   }
 
   close(): void {

@@ -14,6 +14,7 @@ import type {
   FinishedExchange,
   LabelOverMtu,
   PayloadRules,
+  PeerPod,
   Rejection,
   StreamSettings,
   UnclearPeer,
@@ -55,6 +56,8 @@ export type ToFence =
    */
   | { readonly type: 'answered'; readonly address: string | undefined; readonly upTo: number }
   | { readonly type: 'payload'; readonly payload: PayloadRules }
+  | { readonly type: 'peer_pods'; readonly pods: readonly PeerPod[] }
+  | { readonly type: 'release_peers' }
   | { readonly type: 'self_test'; readonly nonce: Uint8Array }
   /** The self-test's datagrams are overdue. The fence replies with a test result for each IP family. */
   | { readonly type: 'self_test_overdue'; readonly nonce: Uint8Array }
@@ -100,6 +103,11 @@ export type FromWorker =
    * eventfd after each message, and closes it after the engine thread has exited.
    */
   | { readonly type: 'up'; readonly wakeFd: number }
+  /**
+   * The thread was stalled for about `stallMs`, and waits for the current list of pods (catch-up.ts). Notifying
+   * `resume` ends the wait.
+   */
+  | { readonly type: 'stalled'; readonly stallMs: number; readonly resume: Int32Array }
   /** The engine is unavailable in this process, and the thread exits. */
   | { readonly type: 'unavailable'; readonly code: string; readonly message: string };
 

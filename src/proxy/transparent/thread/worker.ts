@@ -10,6 +10,7 @@ import { createRenewals, RENEW_EVERY_MS } from '../hold/lease.ts';
 import { EPOLLIN, inNamespace, loadSyscalls, SystemError } from '../syscalls.ts';
 import { RawIo } from '../tcp/raw-socket.ts';
 import { createDatagramBatches } from '../udp/batch.ts';
+import { awaitPods } from './catch-up.ts';
 import { type FenceSockets, openSockets } from './fence-sockets.ts';
 import { Loop } from './loop.ts';
 import type { EngineFenceStart, FromFence, FromWorker, ToWorker } from './messages.ts';
@@ -61,7 +62,7 @@ class EngineWorker {
   /** Runs the loop until a `stop` message arrives. */
   run(): void {
     const { loop } = this.#thread;
-    const catchUp = () => this.#readMessages();
+    const catchUp = (stallMs: number) => this.#catchUp(stallMs);
     this.#readMessages();
     while (!this.#stopped) {
       loop.turn(this.#waitMs(), catchUp);
@@ -73,6 +74,12 @@ class EngineWorker {
     }
     for (const { sockets } of this.#fences.values()) sockets.stop();
     loop.close();
+  }
+
+  #catchUp(stallMs: number): void {
+    // Only a gateway learns that a pod was deleted.
+    if (this.#thread.pods.revision > 0) awaitPods((resume) => this.#post({ type: 'stalled', stallMs, resume }));
+    this.#readMessages();
   }
 
   #publish(nowMs: number): void {
@@ -140,6 +147,12 @@ class EngineWorker {
         break;
       case 'payload':
         fence.takePayloadRules(message.payload);
+        break;
+      case 'peer_pods':
+        sockets.hold?.setPeerPods(message.pods);
+        break;
+      case 'release_peers':
+        sockets.hold?.releasePeers();
         break;
       case 'self_test':
         sockets.selfTest(message.nonce);

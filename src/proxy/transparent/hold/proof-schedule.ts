@@ -1,0 +1,86 @@
+/**
+ * Decides when a fence sends its proofs (protocol/member-proof.ts) to the ring's other pods. The fence cannot know
+ * whose fence is down, or whether a proof has arrived. So every pod gets one at once, and then at growing intervals.
+ * No I/O.
+ */
+import type { ProofKind } from '../../../core/protocol/member-proof.ts';
+import type { FenceRules, HoldSettings, PeerPod } from '../../contract.ts';
+
+export const FIRST_REPEAT_MS = 200;
+/** The longest interval in a small ring. */
+export const REPEAT_MS = 20_000;
+/** In a large ring the interval is longer, which limits the rate of proofs. */
+const REPEAT_PER_POD_MS = 200;
+/** A third of the time after which the kernel forgets a silent member (MEMBER_TIMEOUT). */
+export const REPEAT_MAX_MS = 300_000;
+/** The most proofs that one call sends. A gateway's fences share a thread, and each must renew its lease in time. */
+export const PROOFS_PER_STEP = 64;
+/** Repeats are less urgent, and after a gateway's restart all of its fences have them. */
+export const REPEATS_PER_STEP = 8;
+
+interface Entry {
+  readonly pod: PeerPod;
+  dueMs: number;
+  /** Zero until the first proof has been sent. */
+  intervalMs: number;
+}
+
+/** Whether a fence asks the others' kernel fallback to pass its gossip. */
+export function provesMembership({ policy, starting }: FenceRules, { whenDown }: Pick<HoldSettings, 'whenDown'>): boolean {
+  return !starting && policy.stage !== 'observe' && whenDown !== 'closed';
+}
+
+export class ProofSchedule {
+  readonly #send: (kind: ProofKind, pod: PeerPod) => void;
+  #entries: readonly Entry[] = [];
+  #dueMs = Number.POSITIVE_INFINITY;
+  /** A pod needs a release from only one fence. So the fences of a large ring start at different pods. */
+  #nextRelease = Math.floor(Math.random() * 2 ** 16);
+
+  constructor(send: (kind: ProofKind, pod: PeerPod) => void) {
+    this.#send = send;
+  }
+
+  /** The time before which `step` has nothing to do. */
+  get dueMs(): number {
+    return this.#dueMs;
+  }
+
+  setPods(pods: readonly PeerPod[]): void {
+    const before = new Map(this.#entries.map((entry) => [keyOf(entry.pod), entry]));
+    this.#entries = pods.map((pod) => before.get(keyOf(pod)) ?? { pod, dueMs: 0, intervalMs: 0 });
+    this.#dueMs = 0;
+  }
+
+  /**
+   * Sends the proofs of membership that are due. `isMember` says whether the local kernel has the address as a member.
+   * Before that, the proof would lack its DSCP mark, and the kernel would ignore the mark on the response.
+   */
+  step(nowMs: number, isMember: (address: string) => boolean): void {
+    if (nowMs < this.#dueMs) return;
+    const due = this.#entries.filter(({ pod, dueMs }) => dueMs <= nowMs && isMember(pod.address));
+    const firsts = due.filter(({ intervalMs }) => intervalMs === 0).slice(0, PROOFS_PER_STEP);
+    const repeats = due
+      .filter(({ intervalMs }) => intervalMs > 0)
+      .sort((a, b) => a.dueMs - b.dueMs)
+      .slice(0, REPEATS_PER_STEP);
+    const longestMs = Math.min(REPEAT_MAX_MS, Math.max(REPEAT_MS, REPEAT_PER_POD_MS * this.#entries.length));
+    for (const entry of [...firsts, ...repeats]) {
+      this.#send('member', entry.pod);
+      entry.intervalMs = Math.min(longestMs, Math.max(FIRST_REPEAT_MS, 2 * entry.intervalMs));
+      entry.dueMs = nowMs + entry.intervalMs;
+    }
+    this.#dueMs = this.#entries.reduce((earliest, { dueMs }) => Math.min(earliest, dueMs), Number.POSITIVE_INFINITY);
+  }
+
+  /** Sends a release to all pods, or in a large ring to the next ones in turn. */
+  release(): void {
+    const { length } = this.#entries;
+    for (let left = Math.min(length, PROOFS_PER_STEP); left > 0; left--)
+      this.#send('release', (this.#entries[this.#nextRelease++ % length] as Entry).pod);
+  }
+}
+
+function keyOf({ address, port, podUid }: PeerPod): string {
+  return `${address} ${port} ${podUid}`;
+}
