@@ -531,10 +531,17 @@ export interface WorkerOptions {
   payload(): PayloadRules;
   /** The table of pods that the quarantine rules refer to. All fences of a process share one PodDirectory. */
   readonly pods?: PodDirectory | undefined;
+  /** At a gateway: the requests that are about to show whether pods were deleted. All fences share them. */
+  readonly podRequests?: PodRequests | undefined;
   /** The queues into which the thread copies frames for inspection; undefined while inspection is off. */
   readonly queues: InspectionQueues | undefined;
   /** Signals that the queues have frames that should be inspected soon. */
   inspect(): void;
+}
+
+export interface PodRequests {
+  /** Returns the requests to the API server that are in progress. They never reject. */
+  requests(): readonly Promise<unknown>[];
 }
 
 /** Which source address the app sees on TCP: the peer's own, or the pod's. */

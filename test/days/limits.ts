@@ -99,15 +99,17 @@ export const LIMITS: readonly Limit[] = [
     periods: (_harm, { faults }) => faults.filter(({ kind }) => kind === 'power_cut'),
   },
   {
-    name: 'the kernel fallback does not know a new member',
+    name: 'the kernel fallback does not know a new member whose fence sends no proof',
     page: 'docs/design/hold.md#limits',
     kinds: LOSSES,
     mayLast: true,
     periods({ member, observer }, { faults }) {
-      const missing = (one: Member, newcomer: Member) =>
-        touching(one, faults, 'gateway_down').filter(
-          ({ fromMs, untilMs }) => fromMs - FENCING_MS <= newcomer.sandboxMs && newcomer.sandboxMs <= untilMs,
-        );
+      const missing = (one: Member, newcomer: Member) => {
+        const includesStart = ({ fromMs, untilMs }: Period) =>
+          fromMs - FENCING_MS <= newcomer.sandboxMs && newcomer.sandboxMs <= untilMs;
+        const withoutProof = touching(newcomer, faults, 'gateway_down', 'pods_unseen', 'at_observe');
+        return overlaps(touching(one, faults, 'gateway_down').filter(includesStart), withoutProof.filter(includesStart));
+      };
       return [...missing(member, observer), ...missing(observer, member)].map(withRecovery);
     },
   },

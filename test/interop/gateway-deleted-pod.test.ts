@@ -1,9 +1,8 @@
 /** The address of a deleted pod leaves the allowlist, even if an app still gossips there. */
 import { existsSync, readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
-import t from 'tap';
+import t, { type Test } from 'tap';
 import type { Status } from '../../src/control/api/status.ts';
-import { LONG_STALL_MS } from '../../src/proxy/transparent/thread/loop.ts';
 import { copyDist } from '../lab/dist.ts';
 import { ADMIN_PORT, startGateway } from '../lab/gateway.ts';
 import { createLab } from '../lab/lab.ts';
@@ -39,7 +38,7 @@ t.test("a deleted pod is rejected in a fence's first minute, while stored member
   await until('a listed pod joins again', async () => (await deleted.join(survivor)).ok);
 });
 
-t.test('after a stall, a queued connection is checked against the pods that exist then', { skip }, async (t) => {
+async function checkQueuedJoins(t: Test, stallMs: number): Promise<void> {
   const lab = createLab({ name: 'gw-stalled' });
   const dist = copyDist();
   t.teardown(() => lab.close().then(dist.remove));
@@ -60,9 +59,9 @@ t.test('after a stall, a queued connection is checked against the pods that exis
 
   process.kill(gateway.process().pid, 'SIGSTOP');
   await gateway.setPods([member, newcomer].map(podOf));
-  await sleep(LONG_STALL_MS - 1_000);
+  await sleep(stallMs / 2);
   const joins = Promise.all([heir.join(member), newcomer.join(member)]);
-  await sleep(2_000);
+  await sleep(stallMs / 2);
   process.kill(gateway.process().pid, 'SIGCONT');
 
   t.strictSame(
@@ -70,4 +69,9 @@ t.test('after a stall, a queued connection is checked against the pods that exis
     [false, true],
   );
   t.strictSame(await member.members(), { member: 'alive', newcomer: 'alive' });
-});
+}
+
+for (const seconds of [1, 2, 6]) {
+  const title = `after a stall of ${seconds} s, a queued connection is checked against the pods that exist then`;
+  t.test(title, { skip }, (t) => checkQueuedJoins(t, 1_000 * seconds));
+}

@@ -407,6 +407,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState {
       floodPacketsPerSecond: config.floodPacketsPerSecond,
       payload: inspection.rules,
       pods: env.pods,
+      podRequests: env.podRecords,
       queues: inspection.queues,
       inspect: inspection.inspect,
     };

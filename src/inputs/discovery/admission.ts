@@ -36,7 +36,7 @@ const GOSSIP_INTERVAL_MS = 1_000;
  * After the listed addresses have changed, pod changes are batched for this long, because the cost of an update grows
  * with the size of the ring. At other times, a pod change applies immediately.
  */
-const PODS_GAP_MS = 50;
+export const PODS_GAP_MS = 50;
 
 /** The name that messages use for the origin of the allowed addresses, for each combination of sources. */
 const LISTED_BY = {

@@ -128,6 +128,11 @@ export class PodRecords implements KnownPods {
     return this.#requests.get(uid);
   }
 
+  /** Returns the requests that are in progress. */
+  requests(): readonly Promise<PodResponse>[] {
+    return [...this.#requests.values()];
+  }
+
   async #request({ uid, namespace, name }: NamedPod): Promise<PodResponse> {
     const signal = timeoutSignal(this.#clock, CONFIRM_TIMEOUT_MS);
     // A failure changes nothing. The pod watch already reports problems with the API server.

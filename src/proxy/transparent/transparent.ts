@@ -156,6 +156,7 @@ export function createTransparentPath(
           { ...engineEvents(context, options, () => void close()), onAbsence, onUnmarked },
           start,
           worker.pods,
+          worker.podRequests,
         );
         await fence.ready();
         if (start.streams === undefined) {

@@ -12,12 +12,14 @@ import { NodeSocket } from '../../../src/proxy/tcp/node-sockets.ts';
 import { createStreams, type Streams } from '../../../src/proxy/tcp/streams.ts';
 import type { Timers } from '../../../src/proxy/timers.ts';
 import { FIRST_REPEAT_MS, ProofSchedule, provesMembership } from '../../../src/proxy/transparent/hold/proof-schedule.ts';
-import { CATCH_UP_MS, STALL_MS } from '../../../src/proxy/transparent/thread/catch-up.ts';
+import { APPLY_MS, READ_EVENTS_MS, STALL_MS } from '../../../src/proxy/transparent/thread/catch-up.ts';
 import { dial, type Listener } from './network.ts';
 import type { SimulatedProcess } from './process.ts';
 import { GOSSIP_PORT, type Sandbox } from './sandbox.ts';
 
 const APP_CHECK_MS = 1_000;
+/** The wait after a stall, if a pod has changed and the API server confirms that promptly. */
+const CATCH_UP_MS = READ_EVENTS_MS + APPLY_MS;
 
 export class MemoryPath implements DataPath {
   readonly engine = 'linux';
@@ -56,7 +58,7 @@ export class MemoryPath implements DataPath {
     return !this.#isStopped && this.process.isRunning && this.#pauseLeftMs() <= 0;
   }
 
-  /** After a stall, the engine's loop gives the main thread time to update the rules. The model always takes the longest time. */
+  /** After a stall, the engine's loop gives the main thread time to update the rules. */
   #pauseLeftMs(): number {
     const { fromMs, untilMs } = this.process.lastFreeze;
     return untilMs - fromMs >= STALL_MS ? untilMs + CATCH_UP_MS - this.process.clock.now() : 0;

@@ -3,35 +3,57 @@
  * at the fence. So after a stall, the engine thread waits for the main thread to learn which pods exist now.
  *
  * The kernel fallback keeps forwarding the members' gossip meanwhile. But a member that it cannot forward, such as one
- * without DSCP marks, waits too, and a starved gateway stalls again and again. So the main thread ends the wait as soon
- * as it sees that no pod has changed.
+ * without DSCP marks, waits too, and a starved gateway stalls again and again. So the wait ends as soon as the main
+ * thread sees that no pod has changed.
  */
 import { setImmediate, setTimeout } from 'node:timers/promises';
+import type { PodRequests } from '../../contract.ts';
 import { RENEW_EVERY_MS } from '../hold/lease.ts';
 import { LEASE_MS } from '../hold/messages.ts';
 
 /** If the engine thread is this late, its leases may have expired, which starts the kernel fallback. */
 export const STALL_MS = LEASE_MS - RENEW_EVERY_MS;
-/** The longest wait. It includes a request to the API server, which confirms that a pod was deleted. */
-export const CATCH_UP_MS = 300;
-/** How long the main thread reads the watch events that have queued up, before it concludes that no pod has changed. */
-const READ_EVENTS_MS = 10;
+/** How long the main thread reads the watch events that have queued up. */
+export const READ_EVENTS_MS = 10;
+/** How long a change to a pod takes to reach the fences' rules. The allowlist applies changes in batches. */
+export const APPLY_MS = 100;
+/** The longest wait for the main thread to read the events. */
+const READ_MAX_MS = 300;
+/** The longest further wait, if a pod has changed or the API server must confirm a deletion. */
+const UPDATE_MAX_MS = 1_000;
 
-/** Blocks the engine thread. `ask` must pass its argument to `resumeUnlessChanged` in the main thread. */
-export function awaitPods(ask: (resume: Int32Array) => void): void {
-  const resume = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
-  ask(resume);
-  Atomics.wait(resume, 0, 0, CATCH_UP_MS);
+/** The values of the number that the two threads share. */
+export const CATCH_UP = { reading: 0, updating: 1, done: 2 } as const;
+
+/** What the main thread knows about changes to the pods. */
+export interface PodUpdates extends PodRequests {
+  /** Returns the performance.now() time of the last change. */
+  changedMs(): number;
 }
 
-/** `changedMs` returns the performance.now() time of the last change to a pod. */
-export async function resumeUnlessChanged(stallMs: number, changedMs: () => number, resume: Int32Array): Promise<void> {
-  // A change from just before the stall may not have been confirmed yet.
-  const sinceMs = performance.now() - stallMs - CATCH_UP_MS;
+/** Blocks the engine thread. `ask` must pass its argument to `catchUpWithPods` in the main thread. */
+export function awaitPods(ask: (progress: Int32Array) => void): void {
+  const progress = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
+  ask(progress);
+  Atomics.wait(progress, 0, CATCH_UP.reading, READ_MAX_MS);
+  Atomics.wait(progress, 0, CATCH_UP.updating, UPDATE_MAX_MS);
+}
+
+export async function catchUpWithPods(stallMs: number, pods: PodUpdates, progress: Int32Array): Promise<void> {
+  const report = (value: number) => {
+    Atomics.store(progress, 0, value);
+    Atomics.notify(progress, 0);
+  };
+  // A change from just before the stall may not have reached the rules yet.
+  const sinceMs = performance.now() - stallMs - APPLY_MS;
   await setTimeout(READ_EVENTS_MS);
   // After another stall, timers fire before the sockets are read.
   await setImmediate();
-  if (changedMs() >= sinceMs) return;
-  Atomics.store(resume, 0, 1);
-  Atomics.notify(resume, 0);
+  const requests = pods.requests();
+  if (requests.length > 0 || pods.changedMs() >= sinceMs) {
+    report(CATCH_UP.updating);
+    await Promise.all(requests);
+    await setTimeout(APPLY_MS);
+  }
+  report(CATCH_UP.done);
 }

@@ -13,12 +13,13 @@ import {
   type FenceRules,
   type PayloadRules,
   type PeerPod,
+  type PodRequests,
   StartError,
   type UnclearPeer,
 } from '../../contract.ts';
 import { createNonces } from '../kernel/self-test.ts';
 import type { Family } from '../syscalls.ts';
-import { resumeUnlessChanged } from './catch-up.ts';
+import { catchUpWithPods, type PodUpdates } from './catch-up.ts';
 import type { EngineFenceStart, FromFence, FromWorker, ToFence, ToWorker } from './messages.ts';
 
 export interface LinuxEngine {
@@ -31,7 +32,7 @@ export interface LinuxEngine {
    * Opens a fence in the thread. Call `ready` on the result to learn whether that succeeded. The thread keeps a copy of
    * `pods`.
    */
-  open(events: EngineFenceEvents, start: EngineFenceStart, pods?: PodDirectory): EngineFence;
+  open(events: EngineFenceEvents, start: EngineFenceStart, pods?: PodDirectory, requests?: PodRequests): EngineFence;
 }
 
 /** Creates the engine, without starting its thread. */
@@ -41,6 +42,8 @@ export function createLinuxEngine(): LinuxEngine {
   let numbers = 0;
   let copying: { readonly to: EngineThread; stop(): void } | undefined;
   let podsChangedMs = Number.NEGATIVE_INFINITY;
+  let podRequests: PodRequests | undefined;
+  const podUpdates: PodUpdates = { changedMs: () => podsChangedMs, requests: () => podRequests?.requests() ?? [] };
 
   const copyPods = (pods: PodDirectory, to: EngineThread): void => {
     copying?.stop();
@@ -57,7 +60,7 @@ export function createLinuxEngine(): LinuxEngine {
   const running = (): EngineThread => {
     thread ??= startThread({
       onMessage: (number, message) => fences.get(number)?.take(message),
-      onStalled: (stallMs, resume) => void resumeUnlessChanged(stallMs, () => podsChangedMs, resume),
+      onStalled: (stallMs, progress) => void catchUpWithPods(stallMs, podUpdates, progress),
       onDeath(why) {
         thread = undefined;
         for (const fence of fences.values()) fence.died(why);
@@ -83,7 +86,8 @@ export function createLinuxEngine(): LinuxEngine {
       if (problem !== undefined && thread === starting) thread = undefined;
       return problem;
     },
-    open(events, start, pods) {
+    open(events, start, pods, requests) {
+      podRequests = requests;
       const number = ++numbers;
       const home = running();
       home.keepAlive(true);
@@ -358,7 +362,7 @@ interface EngineThread {
 
 interface ThreadEvents {
   onMessage(fence: number, message: FromFence): void;
-  onStalled?(stallMs: number, resume: Int32Array): void;
+  onStalled?(stallMs: number, progress: Int32Array): void;
   /** A running thread exited unexpectedly. `why` is one line. Called once. */
   onDeath(why: string): void;
 }
@@ -408,7 +412,7 @@ export function startThread(events: ThreadEvents): EngineThread {
     } else if (message.type === 'unavailable') {
       state = 'ending';
       settle(new StartError(message.code, message.message));
-    } else if (message.type === 'stalled') events.onStalled?.(message.stallMs, message.resume);
+    } else if (message.type === 'stalled') events.onStalled?.(message.stallMs, message.progress);
     else events.onMessage(message.fence, message);
   });
   worker.on('error', (error) => {

@@ -103,11 +103,8 @@ export type FromWorker =
    * eventfd after each message, and closes it after the engine thread has exited.
    */
   | { readonly type: 'up'; readonly wakeFd: number }
-  /**
-   * The thread was stalled for about `stallMs`, and waits for the current list of pods (catch-up.ts). Notifying
-   * `resume` ends the wait.
-   */
-  | { readonly type: 'stalled'; readonly stallMs: number; readonly resume: Int32Array }
+  /** The thread was stalled for about `stallMs`, and waits for the current list of pods (catch-up.ts). */
+  | { readonly type: 'stalled'; readonly stallMs: number; readonly progress: Int32Array }
   /** The engine is unavailable in this process, and the thread exits. */
   | { readonly type: 'unavailable'; readonly code: string; readonly message: string };
 

@@ -78,7 +78,7 @@ class EngineWorker {
 
   #catchUp(stallMs: number): void {
     // Only a gateway learns that a pod was deleted.
-    if (this.#thread.pods.revision > 0) awaitPods((resume) => this.#post({ type: 'stalled', stallMs, resume }));
+    if (this.#thread.pods.revision > 0) awaitPods((progress) => this.#post({ type: 'stalled', stallMs, progress }));
     this.#readMessages();
   }
 

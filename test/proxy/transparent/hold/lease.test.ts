@@ -48,6 +48,7 @@ function setUp(settings = HOLD) {
   const start = () =>
     keepLease({
       settings,
+      proofs: { step() {} },
       onRules() {},
       isBlocked: () => world.isBlocked,
       channel: {
