@@ -108,7 +108,10 @@ export const LIMITS: readonly Limit[] = [
         const includesStart = ({ fromMs, untilMs }: Period) =>
           fromMs - FENCING_MS <= newcomer.sandboxMs && newcomer.sandboxMs <= untilMs;
         const withoutProof = touching(newcomer, faults, 'gateway_down', 'pods_unseen', 'at_observe');
-        return overlaps(touching(one, faults, 'gateway_down').filter(includesStart), withoutProof.filter(includesStart));
+        return overlaps(
+          touching(one, faults, 'gateway_down').filter(includesStart),
+          withoutProof.filter(includesStart),
+        );
       };
       return [...missing(member, observer), ...missing(observer, member)].map(withRecovery);
     },

@@ -82,7 +82,10 @@ t.test('nobody else is learned', { skip }, async (t) => {
       // Its own rules would now pass everything, and still send DSCP marks.
       foreign.host.exec('nft', ['add element inet ringfence observing_7946 { 0 }']);
       const labelled = { ...BRIEFLY, prefix: `${RED_LABEL}08` };
-      const send = async () => [await foreign.udp(old.host.ipv4, 9, labelled), await foreign.tcp(old.host.ipv4, 9, labelled)];
+      const send = async () => [
+        await foreign.udp(old.host.ipv4, 9, labelled),
+        await foreign.tcp(old.host.ipv4, 9, labelled),
+      ];
       t.strictSame(await old.during(send), [], 'nor with our cluster label');
     });
   }

@@ -11,7 +11,11 @@ import { createPacketGate, type PacketGate, passedPacket } from '../../../src/pr
 import { NodeSocket } from '../../../src/proxy/tcp/node-sockets.ts';
 import { createStreams, type Streams } from '../../../src/proxy/tcp/streams.ts';
 import type { Timers } from '../../../src/proxy/timers.ts';
-import { FIRST_REPEAT_MS, ProofSchedule, provesMembership } from '../../../src/proxy/transparent/hold/proof-schedule.ts';
+import {
+  FIRST_REPEAT_MS,
+  ProofSchedule,
+  provesMembership,
+} from '../../../src/proxy/transparent/hold/proof-schedule.ts';
 import { APPLY_MS, READ_EVENTS_MS, STALL_MS } from '../../../src/proxy/transparent/thread/catch-up.ts';
 import { dial, type Listener } from './network.ts';
 import type { SimulatedProcess } from './process.ts';

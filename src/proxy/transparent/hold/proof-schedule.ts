@@ -26,7 +26,10 @@ interface Entry {
 }
 
 /** Whether a fence asks the others' kernel fallback to pass its gossip. */
-export function provesMembership({ policy, starting }: FenceRules, { whenDown }: Pick<HoldSettings, 'whenDown'>): boolean {
+export function provesMembership(
+  { policy, starting }: FenceRules,
+  { whenDown }: Pick<HoldSettings, 'whenDown'>,
+): boolean {
   return !starting && policy.stage !== 'observe' && whenDown !== 'closed';
 }
 

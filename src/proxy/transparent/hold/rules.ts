@@ -12,7 +12,15 @@
 import { markText } from '../kernel/layout.ts';
 import { kernelPathRules, kernelPathSets } from './kernel-path-rules.ts';
 import { ANY_DSCP, DSCP, markingChains, markReadingChains } from './mark-rules.ts';
-import { CLEARED_TO_ALLOW_ALL, FACTS, LEASE_MS, MAGIC, NOTES, SELF_TEST_MAGIC_AT, SELF_TEST_START } from './messages.ts';
+import {
+  CLEARED_TO_ALLOW_ALL,
+  FACTS,
+  LEASE_MS,
+  MAGIC,
+  NOTES,
+  SELF_TEST_MAGIC_AT,
+  SELF_TEST_START,
+} from './messages.ts';
 import { counterChains, orderChains, sharedOrderChains } from './order-rules.ts';
 import { proofRules } from './proof-rules.ts';
 import {
