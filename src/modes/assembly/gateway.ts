@@ -48,9 +48,6 @@ import type { GatewayNode } from './gateway-node.ts';
  */
 const READY_INTERVAL_MS = 10_000;
 
-/** Prometheus treats a series as stale after this long, so no useful scrape interval is longer. */
-const SCRAPE_INTERVAL_MAX_MS = 300_000;
-
 const NOT_INSTALLED = 'this gateway was not installed by the Helm chart';
 const WRONG_NETNS_DIR =
   "no pod on this node can be fenced, because the container runtime keeps network namespaces in another directory: set the chart's netnsDir to that directory (docs/install/platforms.md)";
@@ -299,14 +296,8 @@ export class GatewayAssembly {
         });
       },
     });
-    let scrapedMs = Number.NEGATIVE_INFINITY;
-    const metrics = () => {
-      scrapedMs = clock.now();
-      return state.metrics();
-    };
-    const isScraped = () => clock.now() - scrapedMs < SCRAPE_INTERVAL_MAX_MS;
     const admin = await node.startAdmin(
-      { ...state, metrics, isScraped, gatewayNotReady, retire, report: coordination?.handleReportRequest },
+      { ...state, gatewayNotReady, retire, report: coordination?.handleReportRequest },
       { ...config.admin, writeToken: token },
     );
     for (const part of [token, reload, namespaces, windDown, cluster, coordination, gateway, releaser]) part?.start();

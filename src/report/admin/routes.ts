@@ -147,10 +147,7 @@ async function retire(view: ProcessState, request: AdminRequest): Promise<AdminR
     return failure(403, 'retiring a gateway requires the write token, not a signed request');
   if (view.retire === undefined) return failure(404, 'this process is not a gateway');
   const failed = await view.retire();
-  return json<RetireResponse>(failed.length === 0 ? 200 : 500, {
-    failed,
-    ...(view.isScraped?.() && { isScraped: true }),
-  });
+  return json<RetireResponse>(failed.length === 0 ? 200 : 500, { failed });
 }
 
 function endpoints(): string {

@@ -28,6 +28,4 @@ export interface ProcessState extends FindingSources {
    * Makes a gateway permanently remove all of its nftables rules. Resolves with one line for each removal that failed.
    */
   readonly retire?: () => Promise<readonly string[]>;
-  /** Whether a gateway's metrics were requested recently. If so, the uninstall hook waits for one more scrape. */
-  readonly isScraped?: () => boolean;
 }

@@ -7,6 +7,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import t, { type Test } from 'tap';
 import { parseAllDocuments } from 'yaml';
+import { offServiceOf, servicesPathOf } from '../../../src/inputs/kubernetes/off-switch.ts';
 import { buildRelease, RELEASED, requireRelease, unpackRelease } from '../../lab/dist.ts';
 import { LAB_TOOLS, requireTools } from '../../lab/tools.ts';
 import { containing, lacks, matches } from '../../matches.ts';
@@ -99,6 +100,14 @@ t.test('installed by Helm', { skip }, async (t) => {
     });
     t.equal(await bundle(), before);
     lacks(t, JSON.stringify((await get(REGISTRATION)).metadata.managedFields), 'caBundle', 'nobody owns the field');
+  });
+
+  await t.test("with the chart's RBAC permissions, no pod waits while Ringfence is off", async () => {
+    const installation = { namespace: 'ringfence', release: 'ringfence' };
+    await server.call('POST', servicesPathOf(installation), offServiceOf(installation));
+    await until('pods do not wait', async () => (await waitOfNewPod()) === undefined);
+    await server.call('DELETE', `${servicesPathOf(installation)}/ringfence-off`);
+    await untilPodsWait();
   });
 
   await t.test('entries come and go', async (t) => {

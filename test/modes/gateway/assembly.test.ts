@@ -111,15 +111,6 @@ t.test('reloaded settings apply at once', async (t) => {
   matches(t, state.fences, [{ config: { shield: false } }]);
 });
 
-t.test('a gateway counts as scraped for five minutes after a request for its metrics', async (t) => {
-  const { pod, state } = await startGateway(t, { isNetnsDirRight: false, environment: {} });
-  t.notOk(state.isScraped());
-  matches(t, await state.metrics(), { body: /ringfence_/ });
-  t.ok(state.isScraped());
-  await pod.clock.pass(300_000);
-  t.notOk(state.isScraped());
-});
-
 t.test('only a gateway of the Helm chart coordinates, and checks its netnsDir', async (t) => {
   const installed = await startGateway(t, { isNetnsDirRight: false });
   matches(t, installed.lines, including(/set the chart's netnsDir/));

@@ -87,7 +87,6 @@ t.test('the responses to a rejoin and to retiring a gateway', async (t) => {
   const state = {
     ...processOf(changed(adminFence(), { adoption: { rejoin } })),
     retire: async () => ['default/a: no such namespace'],
-    isScraped: () => true,
   };
   assertExact(rejoinSchema, await responseOf(state, '/api/v1/rejoin', {}));
   assertExact(retireSchema, await responseOf(state, '/api/v1/retire', {}));
