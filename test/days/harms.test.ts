@@ -94,9 +94,11 @@ t.test('a gateway that is down excuses only the limits of the kernel fallback', 
   const down = fault('gateway_down', { node: A.node });
   const newcomer = member('logs-4', { sandboxMs: 105 * SECOND_MS });
   t.notOk(isExcused(harm('declared_dead', A, B), down));
-  t.ok(isExcused(harm('declared_dead', newcomer, A), down));
-  t.notOk(isExcused(harm('declared_dead', newcomer, B), down));
-  t.notOk(isExcused(harm('declared_dead', { ...newcomer, sandboxMs: 130 * SECOND_MS }, A, 140), down));
+  const noProof = fault('gateway_down', { node: newcomer.node });
+  t.notOk(isExcused(harm('declared_dead', newcomer, A), down));
+  t.ok(isExcused(harm('declared_dead', newcomer, A), down, noProof));
+  t.notOk(isExcused(harm('declared_dead', newcomer, B), down, noProof));
+  t.notOk(isExcused(harm('declared_dead', { ...newcomer, sandboxMs: 130 * SECOND_MS }, A, 140), down, noProof));
   t.ok(isExcused(harm('declared_dead', A, { ...B, label: 'red' }), down));
   t.ok(isExcused(harm('leaked', B, HEIR), down, fault('address_reused')));
   t.notOk(isExcused(harm('foreign', HEIR, A), down, fault('address_reused')));
@@ -134,9 +136,9 @@ t.test('a harm may last only while its cause does, and only if no fix can end it
   const mayLast = (...faults: readonly Fault[]) => mustEnd('logs', [gap], faults).length === 0;
   t.strictSame(mustEnd('logs', [gap], []), ['LOST: logs-1 lacked logs-4 at the end of the round']);
   t.strictSame(mustEnd('agents', [gap], []), []);
-  t.ok(mayLast(fault('gateway_down', { node: A.node }, NEVER)));
-  t.notOk(mayLast(fault('gateway_down', { node: A.node })), 'the gateway is back');
   const unfenced = fault('gateway_down', { node: newcomer.node }, NEVER);
+  t.ok(mayLast(fault('gateway_down', { node: A.node }, NEVER), unfenced));
+  t.notOk(mayLast(fault('gateway_down', { node: A.node }), unfenced), 'the gateway is back');
   t.notOk(mayLast(unfenced), 'a lower stage lets the member in');
   t.notOk(mayLast(unfenced, fault('address_reused', {}, NEVER)), 'a reused address does not change that');
   for (const kind of ['tls', 'stages_apart'] as const) t.notOk(mayLast(fault(kind, {}, NEVER)), kind);

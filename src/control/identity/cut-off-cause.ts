@@ -181,7 +181,7 @@ function causeOf(
   if (hasAliveMember) return undefined;
   if (fence === 'none' && reply === 'hangs' && shouldHaveFence(suspicion)) {
     // The peer's fence is down. Its kernel fallback forwards gossip only for the members that the peer's fence already
-    // knew. So if our app is new to the ring, report that our app is cut off, and not the peer.
+    // knew, or whose proof it accepts. So if our app is new to the ring, report it as cut off, and not the peer.
     const isNewcomer = isAppIsolated && guarded === undefined;
     return { cause: { code: 'fence_away', ...(isNewcomer && { address }) }, isApp: isNewcomer };
   }

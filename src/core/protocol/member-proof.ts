@@ -1,6 +1,6 @@
 /**
- * A proof is a value that a gateway's fence sends to the nftables rules of another pod of its ring. The rules compare it
- * with a constant, so they need no running fence to verify it.
+ * A proof is a value that a gateway's fence sends to the nftables rules of another pod of its ring. The rules compare
+ * it with a constant, so they need no running fence to verify it.
  *
  * It is derived from the ring's name and the UID of the receiving pod. So it shows that the sender's gateway lists this
  * very pod in the sender's own ring. A ring in another cluster has other UIDs, even if it has the same name, cluster

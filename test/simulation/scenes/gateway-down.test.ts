@@ -27,7 +27,19 @@ t.test('its members stay in the ring, although all others are replaced', async (
   await t.resolves(played);
 });
 
-t.test('also if the gateway keeps crashing for five minutes', async (t) => {
+t.test('a new member stays in the ring, although the fences of all its peers are down', async (t) => {
+  const played = playWithGateway(async ({ world, ring }, gateway) => {
+    await ring.scale(2);
+    await world.sleep(30_000);
+    gateway.kill();
+    await world.sleep(20_000);
+    await ring.replace([1]);
+    await world.sleep(600_000);
+  });
+  await t.resolves(played);
+});
+
+t.test('no member is lost in a rollout beside a gateway that keeps crashing for five minutes', async (t) => {
   const played = playWithGateway(async ({ world, ring }, gateway) => {
     const endMs = world.nowMs + 300_000;
     const crashLoop = async () => {

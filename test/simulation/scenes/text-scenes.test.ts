@@ -86,7 +86,7 @@ const SCENES: Readonly<Record<string, string>> = {
     lose-api, kill traces 1 pod then wait 60`,
   'an idle pod is not reported as cut off from members that have no fence': `
     lose-image 1, stage traces label namespace then roll traces`,
-  'a new pod that the kernel fallback of its peers keeps out is reported, also if its fence remembers them': `
+  'a new pod joins peers whose gateway is down, also if its fence remembers them': `
     lose-gateway 2 killed;
     lose-image 1, kill logs 1 pod`,
   'members that leave while the fence is frozen are not suspected of being foreign': `
