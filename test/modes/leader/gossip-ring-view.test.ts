@@ -196,3 +196,11 @@ t.test('the leader queries running gateways, sooner after a new spec, and stops 
   await coordination.stop();
   t.equal(api.watches.size, 0);
 });
+
+t.test('a renewed confirmation is not announced, so no gateway plans again or rewrites its pod file', async (t) => {
+  const { seen, put } = await coordinate(t);
+  await put(ringOf('blue', { confirmedAt: '2026-01-01T00:00:00Z' }));
+  seen.notifications = 0;
+  await put(ringOf('blue', { confirmedAt: '2026-01-01T00:05:00Z' }));
+  t.equal(seen.notifications, 0);
+});
