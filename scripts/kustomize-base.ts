@@ -12,7 +12,7 @@ const KUBERNETES_VERSION = '1.28.0';
 /** `helm`: the program. Each file by its name. */
 export function renderBase(helm: string): Readonly<Record<string, string>> {
   const chart = fileURLToPath(new URL('../deploy/chart', import.meta.url));
-  const values = ['--namespace', 'ringfence', '--no-hooks', '--kube-version', KUBERNETES_VERSION];
+  const values = ['--namespace', 'ringfence', '--kube-version', KUBERNETES_VERSION];
   const text = execFileSync(helm, ['template', 'ringfence', chart, ...values], { encoding: 'utf8' });
   const portable = text
     .replaceAll(/^# Source: .*\n/gm, '')

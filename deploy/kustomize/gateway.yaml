@@ -796,7 +796,7 @@ metadata:
     app.kubernetes.io/instance: ringfence
     app.kubernetes.io/version: "0.5.0"
   annotations:
-    # This object survives the deletion of the namespace. `ringfence check` then uses these values to print the commands that remove the nftables rules.
+    # This object survives the deletion of the namespace. `kubectl ringfence off` then uses these values to remove the nftables rules.
     ringfence.dev/netns-dir: "/var/run/netns"
     ringfence.dev/image: "ringfence:0.5.0"
     ringfence.dev/pull-secrets: ""

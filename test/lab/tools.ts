@@ -37,6 +37,7 @@ export const TOOLS = {
     for: 'a real Kubernetes API server',
     works: () => works('go', ['-C', API_SERVER, 'list', '-deps', '.'], DOWNLOAD_TIMEOUT_MS),
   },
+  kubectl: { for: 'the plugin', works: () => works('kubectl', ['version', '--client']) },
   serf: { for: 'serf agents', works: () => works('serf', ['version']) },
   'prometheus-alertmanager': { for: 'Alertmanagers', works: () => works('prometheus-alertmanager', ['--version']) },
   consul: { for: 'Consul agents', works: () => works('consul', ['version']) },

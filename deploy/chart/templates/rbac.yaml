@@ -43,7 +43,7 @@ metadata:
   name: {{ include "ringfence.name" . }}
   labels: {{- include "ringfence.labels" . | nindent 4 }}
   annotations:
-    # This object survives the deletion of the namespace. `ringfence check` then uses these values to print the commands that remove the nftables rules.
+    # This object survives the deletion of the namespace. `kubectl ringfence off` then uses these values to remove the nftables rules.
     ringfence.dev/netns-dir: {{ include "ringfence.netns-host-path" . | quote }}
     ringfence.dev/image: {{ include "ringfence.image" . | quote }}
     ringfence.dev/pull-secrets: "{{ range .Values.imagePullSecrets }}{{ .name }} {{ end }}"

@@ -7,6 +7,7 @@ import { EXIT } from '../../base/process/exit.ts';
 import { styleOf } from '../../base/terminal/style.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { PROGRAM_VARIABLE } from '../../report/findings/commands.ts';
+import type { FindingCode } from '../../report/findings/table.ts';
 import type { Target } from '../check/target.ts';
 import type { Choice } from '../cli/client/overview.ts';
 import { offAdvice } from '../cli/stage/reasons.ts';
@@ -38,6 +39,8 @@ interface Connection {
 /** Shows the cursor and leaves the alternate screen, which a killed `watch` cannot do itself. */
 const RESTORE_TERMINAL = '\x1b[?25h\x1b[?1049l';
 
+const INACTIVE_CODES: readonly unknown[] = ['turned_off', 'gateway_retired'] satisfies FindingCode[];
+
 const RUN_AGAIN = 'Run the command again to use another gateway';
 const OUTCOME_UNKNOWN = 'The change may have been applied. Check the status before you repeat the command';
 const INCOMPLETE = 'Some nodes may still be filtering. Run the command again';
@@ -45,6 +48,8 @@ const INCOMPLETE = 'Some nodes may still be filtering. Run the command again';
 /** `args` are the arguments that the plugin does not interpret. */
 export async function statusInGateway(flags: PluginFlags, args: readonly string[]): Promise<number> {
   const { cluster, gateways, first, whyInactive } = await connect(flags, args);
+  // A gateway of 0.4.0 does not say so itself.
+  if (whyInactive !== undefined && !INACTIVE_CODES.includes(first.overview.verdict.code)) note(whyInactive);
   // The text report queries all nodes, but JSON output and a single fence's report come from one gateway.
   const isJson = args.some((arg) => /^(--json$|--output(=|$)|-o)/.test(arg));
   const needsRing = isJson && (flags.ring ?? flags.fence) === undefined;
@@ -136,7 +141,8 @@ async function change(
   apply: (connection: Connection, ring: string) => Promise<number>,
 ): Promise<number> {
   const connection = await connect(flags, args);
-  const { cluster, gateways, first } = connection;
+  const { cluster, gateways, first, whyInactive } = connection;
+  if (whyInactive !== undefined) note(whyInactive);
   const ring = flags.ring ?? requireOnlyRing(first.overview);
   note(`Using ${describeCluster(cluster)}, ring ${ring}, ${describeGateway(first.pod)}`);
   gateways.noteSkipped(first);
@@ -158,7 +164,6 @@ async function connect(flags: PluginFlags, args: readonly string[]): Promise<Con
   // Gateways that are off or retired have no fences, which would otherwise look like a cluster without rings.
   if (first.overview.rings.length > 0) return { cluster, pods, gateways, first, whyInactive: undefined };
   const whyInactive = (await explainOff(cluster, flags, first.pod)) ?? (await explainRetired(cluster, first.pod));
-  if (whyInactive !== undefined) note(whyInactive);
   return { cluster, pods, gateways, first, whyInactive };
 }
 

@@ -1,6 +1,6 @@
 /**
  * Decides whether a ring still needs its fences, and how its apps can take over with their own cluster label. The
- * status, the GossipRing, `ringfence check` and the uninstall hook all report this decision. Pure.
+ * status, the GossipRing and `ringfence check` all report this decision. Pure.
  */
 
 import { groups } from '../../base/process/group-by.ts';

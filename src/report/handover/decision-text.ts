@@ -1,4 +1,4 @@
-/** States in one paragraph whether a ring needs its fences, for `ringfence check` and the uninstall hook. Pure. */
+/** States in one paragraph whether a ring needs its fences, for `ringfence check`. Pure. */
 
 import type { LabelHandover } from '../../control/api/summaries.ts';
 

@@ -157,15 +157,16 @@ t.test('the nodes that could not be changed come last', async (t) => {
   ]);
   const result = await turnOff();
   t.equal(result.code, 1);
-  matches(t, result.stderr.split('\n').slice(-9), [
+  matches(t, result.stderr.split('\n').slice(-10), [
     /^FAILED {2}member (dead|frozen)-0 /,
     /^FAILED {2}member (dead|frozen)-0 /,
     /^FAILED {2}node-dead: gateway gateway-dead: .*container not found/,
     /^FAILED {2}node-frozen: gateway gateway-frozen: (timed out|its admin API did not respond)/,
     'FAILED  node-pending: gateway gateway-pending: it is not running',
     /^FAILED {2}node-starting: gateway gateway-starting: it is not ready/,
-    /^Fix these gateways, .* get pods -n ringfence -o wide$/,
+    /^For the state of these gateways, .* get pods -n ringfence -o wide$/,
     'Could not change 4 nodes: node-dead, node-frozen, node-pending, node-starting',
+    /run: kubectl ringfence off$/,
     '',
   ]);
   t.equal(stages(), 'observe enforce enforce observe');

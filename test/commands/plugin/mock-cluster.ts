@@ -28,7 +28,7 @@ export interface MockGateway {
   readonly release?: string;
   readonly rings?: readonly string[];
   /** `dead` and `frozen` pods are still listed as ready. An `impostor` has the labels, but no privileges. */
-  readonly state?: 'dead' | 'frozen' | 'not ready' | 'pending' | 'impostor';
+  readonly state?: 'dead' | 'frozen' | 'not ready' | 'pending' | 'impostor' | 'retired';
 }
 
 export interface MockSettings {
@@ -36,6 +36,8 @@ export interface MockSettings {
   readonly contexts?: readonly string[];
   /** Resources such as `pods/exec`, `pods in all` or `pods in NAMESPACE`. */
   readonly forbidden?: readonly string[];
+  /** The objects of other resources, such as `services`. */
+  readonly objects?: Readonly<Record<string, readonly object[]>>;
   /** The error of every `kubectl get`. */
   readonly failure?: string;
   /** Whether the gateways lack the leader's report. */
@@ -51,6 +53,8 @@ export interface MockSettings {
 }
 
 export interface MockCluster {
+  /** The variables with which a process uses the mock kubectl. */
+  readonly env: Readonly<Record<string, string>>;
   start(args: readonly string[], env?: Record<string, string>, stdin?: 'pipe'): Running;
   run(...args: readonly string[]): Promise<Finished>;
   /** The arguments of each kubectl call so far. */
@@ -92,6 +96,7 @@ export async function mockCluster(
     KUBERNETES_SERVICE_HOST: '',
   };
   return {
+    env,
     start: (args, more, stdin) => start(args, { ...env, ...more }, PLUGIN, stdin),
     run: (...args) => start(args, env, PLUGIN).finished,
     calls: () =>
@@ -116,8 +121,9 @@ function installPrograms(directory: string, hasRealCommand: boolean): string {
 }
 
 async function serveAdmin({ rings = [], state }: MockGateway, reported: readonly string[]): Promise<Server> {
-  const server = createServer((_, response) => {
-    if (state !== 'frozen') response.end(JSON.stringify(overviewOf(rings, reported)));
+  const server = createServer(({ url }, response) => {
+    if (url === '/metrics') response.end(`ringfence_gateway_retired ${Number(state === 'retired')}\n`);
+    else if (state !== 'frozen') response.end(JSON.stringify(overviewOf(rings, reported)));
   });
   await once(server.listen(0, '127.0.0.1'), 'listening');
   return server;

@@ -4,9 +4,18 @@ import { once } from 'node:events';
 import { appendFileSync, readFileSync } from 'node:fs';
 import { connect, createServer } from 'node:net';
 
-const { contexts, pods, forbidden, callsFile, silentPort, failure, leaseRenewTime, password, refusesSpdy } = JSON.parse(
-  readFileSync(process.env.MOCK_CLUSTER, 'utf8'),
-);
+const {
+  contexts,
+  pods,
+  objects = {},
+  forbidden,
+  callsFile,
+  silentPort,
+  failure,
+  leaseRenewTime,
+  password,
+  refusesSpdy,
+} = JSON.parse(readFileSync(process.env.MOCK_CLUSTER, 'utf8'));
 const args = process.argv.slice(2);
 appendFileSync(callsFile, `${JSON.stringify(args)}\n`);
 
@@ -53,7 +62,12 @@ function getLease() {
   print(JSON.stringify({ metadata: { uid: 'lease' }, spec: { renewTime } }));
 }
 
-const get = () => (args.some((arg) => arg.startsWith('leases.')) ? getLease() : getPods());
+function get() {
+  const resource = args[args.indexOf('get') + 1];
+  if (resource === 'pods') return getPods();
+  if (resource.startsWith('leases.')) return getLease();
+  print(JSON.stringify({ items: objects[resource] ?? [] }));
+}
 
 function routesFrom(pod) {
   const reachable = pods.filter((other) => other === pod || !(pod.isIsolated || other.isIsolated));

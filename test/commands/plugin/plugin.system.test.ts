@@ -97,6 +97,25 @@ t.test("status reads the leader's Lease", async (t) => {
   });
 });
 
+t.test('gateways that do nothing, or are gone, are explained', async (t) => {
+  const leaseRenewTime = '2020-01-02T03:04:05.000000Z';
+  await t.test('a retired gateway does not put the blame on the API server', async (t) => {
+    const cluster = await mockCluster(t, [{ name: 'a', state: 'retired' }], { leaseRenewTime });
+    const { stderr } = await cluster.run('status');
+    matches(t, stderr, /^The gateway on node-a is retired.* rollout restart -n ringfence ds\/ringfence\n$/);
+  });
+  for (const state of [undefined, 'dead', 'pending'] as const) {
+    await t.test(`off, with a gateway that is ${state ?? 'running'}`, async (t) => {
+      const cluster = await mockCluster(t, [{ name: 'a', ...(state && { state }) }], { objects: { services: [{}] } });
+      matches(t, await cluster.run('status'), { stderr: /^Ringfence is off.* on$/m });
+    });
+  }
+  await t.test('deleted gateways', async (t) => {
+    const cluster = await mockCluster(t, [], { objects: { clusterrolebindings: [{}] } });
+    matches(t, await cluster.run('status'), { code: 1, stderr: /the gateways are gone.* kubectl ringfence .* off\n$/ });
+  });
+});
+
 t.test('--ring may be omitted only if the installation has one ring', async (t) => {
   await t.test('one ring, on another node', async (t) => {
     const cluster = await mockCluster(t, [{ name: 'empty' }, A]);

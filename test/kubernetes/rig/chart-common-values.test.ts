@@ -7,7 +7,7 @@ import { parseAllDocuments } from 'yaml';
 import { RELEASED, requireRelease } from '../../lab/dist.ts';
 import { requireTools } from '../../lab/tools.ts';
 import { containing, matches } from '../../matches.ts';
-import { CHART, helm, type KubernetesObject, renderChart } from './tools.ts';
+import { CHART, helm, type KubernetesObject, renderChart, renderWithHook } from './tools.ts';
 
 const skip = requireTools(['go', 'k8s.io modules']);
 
@@ -93,6 +93,23 @@ t.test('updateStrategy and minReadySeconds', { skip }, async (t) => {
   t.throws(() => render({ minReadySeconds: '30s' }), /minReadySeconds/);
 });
 
+t.test('without a cluster, the chart has no hook that kubectl apply would run', { skip }, async (t) => {
+  t.notOk(JSON.stringify(render({ ...ALL_FEATURES, networkPolicy: { defaultDeny: true } })).includes('helm.sh/hook'));
+  const { find } = renderWithHook({ commonLabels: { team: 'sre' }, networkPolicy: { defaultDeny: true } });
+  for (const kind of [
+    'Job',
+    'ServiceAccount',
+    'Role',
+    'RoleBinding',
+    'ClusterRole',
+    'ClusterRoleBinding',
+    'NetworkPolicy',
+  ]) {
+    const expected = { labels: { team: 'sre' }, annotations: { 'helm.sh/hook': 'post-delete' } };
+    matches(t, find(kind, 'ringfence-uninstall').metadata, expected, kind);
+  }
+});
+
 t.test('commonLabels', { skip }, async (t) => {
   const commonLabels = { 'example.com/team': 'sre', billed: 'true' };
   const labelled = render({ ...ALL_FEATURES, commonLabels });
@@ -157,15 +174,13 @@ t.test('serviceAccount and rbac.create', { skip }, async (t) => {
     'serviceAccount.create=false omits only the accounts',
   );
   const withoutRbac = render({ ...ALL_FEATURES, serviceAccount, rbac: { create: false } });
-  const isHook = ({ metadata }: (typeof objects)[number]) => metadata.annotations?.['helm.sh/hook'] !== undefined;
   t.strictSame(
-    withoutRbac.filter((object) => !isHook(object)),
-    objects.filter((object) => !isHook(object) && object.apiVersion !== RBAC_API),
+    withoutRbac,
+    objects.filter((object) => object.apiVersion !== RBAC_API),
     'rbac.create=false omits only the roles and bindings',
   );
-  const hooks = withoutRbac.filter(isHook);
-  t.strictSame(hooks.map(({ kind }) => kind).sort(), ['DaemonSet', 'Job', 'Job']);
-  t.notOk(JSON.stringify(hooks).includes('remove-gate'), 'no hook waits for a ConfigMap that none may change');
+  for (const values of [{ rbac: { create: false } }, { serviceAccount: { create: false } }])
+    t.equal(renderWithHook(values).find('Job'), undefined, 'the uninstall hook would lack its own account');
   t.throws(() => render({ serviceAccount: { name: 'Not valid' } }), /serviceAccount\/name/);
 });
 

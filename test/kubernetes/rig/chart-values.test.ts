@@ -6,7 +6,7 @@ import t from 'tap';
 import { parse, parseAllDocuments } from 'yaml';
 import { requireTools } from '../../lab/tools.ts';
 import { containing, lacks, matches } from '../../matches.ts';
-import { CHART, helm, type KubernetesObject, kustomize, renderChart } from './tools.ts';
+import { CHART, helm, type KubernetesObject, kustomize, renderChart, renderWithHook } from './tools.ts';
 
 const skip = requireTools(['go', 'k8s.io modules']);
 
@@ -50,8 +50,8 @@ t.test('the priority class', { skip }, async (t) => {
   const { find } = renderChart({});
   const own = find('PriorityClass');
   matches(t, own, { value: 1e9, preemptionPolicy: 'Never' });
-  for (const { spec } of [find('DaemonSet', 'ringfence'), find('DaemonSet', 'ringfence-remover'), find('Job')])
-    t.equal(spec.template.spec.priorityClassName, own.metadata.name);
+  t.equal(find('DaemonSet', 'ringfence').spec.template.spec.priorityClassName, own.metadata.name);
+  t.equal(renderWithHook({}).find('Job').spec.template.spec.priorityClassName, undefined, 'Helm has deleted the class');
   for (const priorityClassName of ['', 'system-node-critical']) {
     const written = renderChart({ priorityClassName });
     t.equal(written.find('DaemonSet', 'ringfence').spec.template.spec.priorityClassName, priorityClassName);
@@ -70,12 +70,12 @@ t.test('the values of pods', { skip }, async (t) => {
   const podAntiAffinity = { requiredDuringSchedulingIgnoredDuringExecution: [{ topologyKey: 'zone' }] };
   const nodeAffinity = { requiredDuringSchedulingIgnoredDuringExecution: { nodeSelectorTerms: terms } };
   const extraEnv = [{ name: 'TZ', value: 'UTC' }];
-  const { find } = renderChart({
+  const { find } = renderWithHook({
     ...{ ...MOUNTED, extraEnv, image: { digest }, affinity: { nodeAffinity, podAntiAffinity } },
     podLabels: { team: 'true', 'sidecar.istio.io/inject': 'false' },
     podAnnotations: { note: 'a: {{ b }}\nc' },
   });
-  const workloads = [find('DaemonSet', 'ringfence'), find('DaemonSet', 'ringfence-remover'), find('Job')];
+  const workloads = [find('DaemonSet', 'ringfence'), find('Job')];
   const [gateway, ...hooks] = workloads.map(({ spec }) => spec.template);
   for (const { metadata, spec } of [gateway, ...hooks]) {
     matches(t, metadata, {
@@ -144,18 +144,14 @@ t.test('as a subchart', { skip }, async (t) => {
   cpSync(CHART, join(folder, 'charts', 'ringfence'), { recursive: true });
   const render = (...flags: readonly string[]) => objectsOf(helm(), 'template', 'umbrella', folder, ...flags);
   const objects = render('--api-versions', 'security.openshift.io/v1');
-  t.strictSame(
-    JSON.stringify(objects).match(/[^{]*umbrella[^}]*/g),
-    Array(2).fill('"name":"RELEASE","value":"umbrella"'),
-    "only the hook's advice on `helm uninstall` has the parent's name",
-  );
+  t.equal(JSON.stringify(objects).match(/[^{]*umbrella[^}]*/g), null, "no object has the parent's name");
   t.strictSame(render('--set', 'fence.enabled=false'), []);
 });
 
 t.test('NetworkPolicies', { skip }, async (t) => {
   const policiesOf = (networkPolicy: object) => {
-    const { find } = renderChart({ networkPolicy, webhook: { awaitGateway: true } });
-    const names = ['', '-webhook', '-allow', '-uninstall-allow', '-webhook-allow'];
+    const { find } = renderWithHook({ networkPolicy, webhook: { awaitGateway: true } });
+    const names = ['', '-webhook', '-allow', '-uninstall', '-webhook-allow'];
     return names.flatMap((suffix) => find('NetworkPolicy', `ringfence${suffix}`) ?? []);
   };
   t.strictSame(

@@ -7,10 +7,8 @@ import { join } from 'node:path';
 import t from 'tap';
 import { parse } from 'yaml';
 import { renderBase } from '../../../scripts/kustomize-base.ts';
-import { SYSTEM_CLOCK } from '../../../src/base/process/clock.ts';
-import { Rings } from '../../../src/control/ring/rings.ts';
 import { RING_KIND, ringsPath } from '../../../src/inputs/kubernetes/gossip-ring.ts';
-import { startAdmin } from '../../../src/report/admin/server.ts';
+import { offServiceOf } from '../../../src/inputs/kubernetes/off-switch.ts';
 import { LAB_TOOLS, requireTools } from '../../lab/tools.ts';
 import { lacks, matches } from '../../matches.ts';
 import { until } from '../../netns/transparent-kit.ts';
@@ -18,8 +16,8 @@ import { startApiServer } from './api-server.ts';
 import { startContainer } from './container.ts';
 import { moduleFolder } from './go-program.ts';
 import { openImage } from './image.ts';
-import { addressOf, startKubelets } from './kubelet.ts';
-import { CHART, helm, type KubernetesObject, renderChart } from './tools.ts';
+import { addNode, EXITED, runRemovers, startKubelets } from './kubelet.ts';
+import { CHART, helm, type KubernetesObject, renderChart, renderWithHook } from './tools.ts';
 
 const skip = requireTools([...LAB_TOOLS, 'go', 'k8s.io modules', 'buildah']);
 const CRDS = 'example/prometheus-operator-crd';
@@ -79,17 +77,16 @@ t.test('what the platforms of docs/install/platforms.md need', { skip }, async (
   const gateways = plain.find('DaemonSet', 'ringfence');
   t.strictSame(netnsOf(gateways), { path: '/var/run/netns', type: 'DirectoryOrCreate' }, 'a fresh containerd node');
   t.strictSame(podOf(gateways).initContainers[0].securityContext.seLinuxOptions, { type: 'spc_t' }, 'SELinux');
-  t.equal(gateways.metadata.annotations['argocd.argoproj.io/sync-options'], 'Prune=confirm,Delete=confirm', 'Argo CD');
 
   t.test('k3d, where /var/run is not a link to /run', async (t) => {
     const { annotations } = plain.find('ClusterRoleBinding', 'ringfence').metadata;
-    t.equal(annotations['ringfence.dev/netns-dir'], '/var/run/netns', 'for the removal that check prints');
+    t.equal(annotations['ringfence.dev/netns-dir'], '/var/run/netns', 'for kubectl ringfence off');
   });
 
   t.test('Docker', async (t) => {
     const path = '/run/docker/netns';
-    const { find } = renderChart({ netnsDir: path });
-    for (const name of ['ringfence', 'ringfence-remover']) t.equal(netnsOf(find('DaemonSet', name)).path, path, name);
+    const { find } = renderWithHook({ netnsDir: path });
+    t.equal(netnsOf(find('DaemonSet', 'ringfence')).path, path);
     const { env } = podOf(find('Job')).containers[0];
     t.equal(env.find(({ name }: KubernetesObject) => name === 'NETNS_DIR').value, path);
     t.throws(() => renderChart({ netnsDir: 'netns' }), /netnsDir/);
@@ -123,11 +120,10 @@ t.test('what the platforms of docs/install/platforms.md need', { skip }, async (
 
   t.test('OpenShift', async (t) => {
     t.equal(plain.find('Role', 'ringfence-scc'), undefined, 'other clusters get no SCC');
-    const { find } = renderChart({ webhook: { enabled: true } }, '--api-versions', 'security.openshift.io/v1');
+    const { find } = renderWithHook({ webhook: { enabled: true } }, '--api-versions', 'security.openshift.io/v1');
+    matches(t, find('Role', 'ringfence-uninstall').rules.at(-1), { verbs: ['use'], resourceNames: ['privileged'] });
     for (const [workload, constraint] of [
       [find('DaemonSet', 'ringfence'), 'privileged'],
-      [find('DaemonSet', 'ringfence-remover'), 'privileged'],
-      [find('Job'), 'privileged'],
       [find('Deployment'), 'nonroot-v2'],
     ]) {
       const account = podOf(workload).serviceAccountName;
@@ -156,14 +152,10 @@ t.test('the chart on an API server', { skip }, async (t) => {
       );
     });
   const get = (path: string) => server.call('GET', path) as Promise<KubernetesObject>;
-  for (const name of NODES) {
-    await server.call('POST', '/api/v1/nodes', { metadata: { name, labels: { 'kubernetes.io/os': 'linux' } } });
-  }
+  for (const name of NODES) await addNode(server, name);
   // Neither gateways nor removers get a pod for these, and an uninstall does not wait for them.
   for (const [key, name] of Object.entries({ 'eks.amazonaws.com/compute-type': 'fargate', type: 'virtual-kubelet' })) {
-    await server.call('POST', '/api/v1/nodes', {
-      metadata: { name, labels: { 'kubernetes.io/os': 'linux', [key]: name } },
-    });
+    await addNode(server, name, { labels: { [key]: name } });
   }
   const addNamespace = (name: string, level: string) =>
     server.call('POST', '/api/v1/namespaces', {
@@ -280,8 +272,8 @@ t.test('the chart on an API server', { skip }, async (t) => {
   mkdirSync(config);
   let runs = 0;
   /** Runs a container of the chart with the credentials that Kubernetes gives it. */
-  const runInPod = async (container: KubernetesObject, secret: string) => {
-    const asked = server.call('POST', '/api/v1/namespaces/ringfence/serviceaccounts/ringfence/token', {});
+  const runInPod = async (container: KubernetesObject, serviceAccount: string) => {
+    const asked = server.call('POST', `/api/v1/namespaces/ringfence/serviceaccounts/${serviceAccount}/token`, {});
     const { token } = ((await asked) as KubernetesObject).status;
     const directory = join(folder, `container-${runs++}`);
     const account = join(directory, 'account');
@@ -293,8 +285,8 @@ t.test('the chart on an API server', { skip }, async (t) => {
       { name: 'config', mountPath: '/etc/ringfence' },
     ];
     const { hostname, port } = new URL(server.settings.server);
-    const own = container.env.map((one: KubernetesObject) => [one.name, one.value ?? secret]);
-    const more = { KUBERNETES_SERVICE_HOST: hostname, KUBERNETES_SERVICE_PORT: port, SECONDS: '5' };
+    const own = container.env.map((one: KubernetesObject) => [one.name, one.value ?? '']);
+    const more = { KUBERNETES_SERVICE_HOST: hostname, KUBERNETES_SERVICE_PORT: port };
     const env = Object.entries({ ...Object.fromEntries(own), ...more }).map(([name, value]) => ({ name, value }));
     const place = { directory, volumes: { account, config } };
     const running = startContainer(image, { ...container, env, volumeMounts }, place);
@@ -307,100 +299,88 @@ t.test('the chart on an API server', { skip }, async (t) => {
     const { template } = (await get('/apis/apps/v1/namespaces/ringfence/daemonsets/ringfence')).spec;
     const [gateway] = template.spec.containers;
     const args = ['gateway', '--dry-run', '-c', '/etc/ringfence/ringfence.yaml'];
-    const [code, output] = await runInPod({ ...gateway, args }, '');
+    const [code, output] = await runInPod({ ...gateway, args }, 'ringfence');
     matches(t, output, /No pod in any namespace has the labels/);
     t.equal(code, 0);
   });
 
-  t.test('removed only once each node has let go of its rules', async (t) => {
-    const secret = await get('/api/v1/namespaces/ringfence/secrets/ringfence');
-    const writeToken = Buffer.from(secret.data.token, 'base64').toString();
-    const retired: string[] = [];
-    const metrics = async () => ({ contentType: '', body: '' });
-    for (const node of NODES) {
-      const view = {
-        version: '',
-        rings: new Rings({ clock: SYSTEM_CLOCK }),
-        fences: [],
-        notReady: () => [],
-        fileProblems: () => [],
-        metrics,
-      };
-      const retire = async () => {
-        retired.push(node);
-        return [];
-      };
-      const admin = await startAdmin(
-        { ...view, retire },
-        { address: { address: addressOf(node), port: 9746 }, writeToken },
-      );
-      t.teardown(() => admin.stop());
-    }
-    const outputs: string[] = [];
-    const runJob = async ({ metadata, spec }: KubernetesObject) => {
+  /** Uninstalls with gateways that are ready, and that exit only once the first round has begun elsewhere. */
+  const uninstall = async (stateOn: (node: string) => object) => {
+    const gateways = '/api/v1/namespaces/ringfence/pods?labelSelector=app.kubernetes.io/name=ringfence';
+    let log = '';
+    const kubelets = startKubelets(server, 'ringfence', ['n1'], async ({ metadata, spec }) => {
       if (metadata.labels['job-name'] === undefined) return undefined;
-      const [code, output] = await runInPod(spec.containers[0], writeToken);
-      outputs.push(output);
+      const running = runInPod(spec.containers[0], spec.serviceAccountName);
+      await until('a remover on the node without a gateway', () => removers.runs.length > 0);
+      await server.call('DELETE', `${gateways}&gracePeriodSeconds=0`);
+      const [code, output] = await running;
+      log = output;
       return code === 0 ? 'Succeeded' : 'Failed';
-    };
-    const uninstall = async (up: readonly string[]) => {
-      const kubelets = startKubelets(server, 'ringfence', up, runJob);
-      try {
-        return await run('uninstall', 'ringfence', '-n', 'ringfence', '--timeout', '2m');
-      } finally {
-        await kubelets.stop();
-      }
-    };
-    const { uid: installation } = (await get('/apis/coordination.k8s.io/v1/namespaces/ringfence/leases/ringfence'))
-      .metadata;
-    for (const [name, spec] of [
-      ['made', undefined],
-      ['written', { stage: 'accept' }],
-    ] as const) {
-      await server.call('POST', ringsPath('monitoring'), { ...RING_KIND, metadata: { name }, spec });
-      const status = { installation, observedGeneration: 1, conditions: [], verdict: 'Isolated' };
-      await server.call('PATCH', `${ringsPath('monitoring')}/${name}/status`, { status });
+    });
+    const removers = runRemovers(server, ({ node }) => ({ state: stateOn(node) }));
+    try {
+      await until('a ready gateway', async () =>
+        (await get(gateways)).items.some(({ status }: KubernetesObject) => status.phase === 'Running'),
+      );
+      const result = await run('uninstall', 'ringfence', '-n', 'ringfence', '--timeout', '2m');
+      return { ...result, log, runs: removers.runs.map(({ round, node }) => `${round} ${node}`) };
+    } finally {
+      await Promise.all([kubelets.stop(), removers.stop()]);
     }
-    const stuck = await uninstall(['n1']);
-    t.notOk(stuck.ok, stuck.output);
-    matches(t, outputs[0], /^The fences are ready/);
-    matches(t, outputs[1], /node\/n2 .*ringfence gateway --remove --netns \/host\/run\/netns$/m);
-    lacks(t, outputs[1], /node\/n1/);
-    t.strictSame(retired, ['n1'], 'the gateway of the other node lays no rules any more');
-    t.ok(await get('/apis/apps/v1/namespaces/ringfence/daemonsets/ringfence'), 'the gateways are still there');
+  };
 
-    const upgrade = () => run('upgrade', 'ringfence', CHART, '-n', 'ringfence', '--reuse-values');
-    matches(t, await upgrade(), { ok: false, output: /has no deployed releases/ }, 'Helm is still uninstalling');
-    const [, rollback = ''] = /: helm (rollback .*)$/m.exec(outputs[1] ?? '') ?? [];
-    matches(t, [await run(...rollback.split(' ')), await upgrade()], [{ ok: true }, { ok: true }], rollback);
-
-    const done = await uninstall(NODES);
-    t.ok(done.ok, `${done.output}\n${outputs.slice(2)}`);
-    const left = await get('/apis/apps/v1/namespaces/ringfence/daemonsets');
-    t.strictSame(left.items, []);
-    t.strictSame(
-      (await get(ringsPath())).items.map(({ metadata, spec, status }: KubernetesObject) => [
-        metadata.name,
-        spec,
-        status,
-      ]),
-      [['written', { stage: 'accept' }, undefined]],
-      "of the rings' objects only what people wrote is left",
-    );
+  t.test('an uninstall that misses a node fails, and says how to finish', async (t) => {
+    const failed = { terminated: { exitCode: 1, message: 'ringfence: cannot read /run/netns' } };
+    const { ok, log, runs } = await uninstall((node) => (node === 'n2' ? failed : EXITED));
+    t.notOk(ok);
+    matches(t, log, /^FAILED {2}n2: .*cannot read \/run\/netns$/m);
+    matches(t, log, /^kubectl ringfence off -n ringfence --release ringfence --image ringfence:\S+$/m);
+    t.strictSame(runs, ['allow n2', 'allow n1']);
   });
 
-  t.test("the manual's remover needs nothing else of the release", async (t) => {
-    const command =
-      /^helm (template .*) \| kubectl apply/m.exec(readFileSync('docs/operate/remove.md', 'utf8'))?.[1] ?? '';
-    const { ok, output } = await run(...command.split(' '));
-    t.ok(ok, output);
-    await addNamespace('bare', 'privileged');
-    const remover = parse(output);
-    await server.call('POST', '/apis/apps/v1/namespaces/bare/daemonsets', {
-      ...remover,
-      metadata: { ...remover.metadata, namespace: 'bare' },
-    });
-    const pods = async () => (await get('/api/v1/namespaces/bare/pods')).items;
-    await until('a pod for each node', async () => (await pods()).length === NODES.length);
+  t.test('an uninstall cleans every node, and leaves nothing behind', async (t) => {
+    const installed = await run('install', 'ringfence', CHART, '-n', 'ringfence');
+    t.ok(installed.ok, installed.output);
+    await server.call(
+      'POST',
+      '/api/v1/namespaces/ringfence/services',
+      offServiceOf({ namespace: 'ringfence', release: 'ringfence' }),
+    );
+    for (const [name, spec, release] of [
+      ['made', undefined, undefined],
+      ['other', undefined, 'other'],
+      ['written', { stage: 'accept' }, 'ringfence'],
+    ] as const) {
+      await server.call('POST', ringsPath('monitoring'), { ...RING_KIND, metadata: { name }, spec });
+      const status = { installation: 'lease', release, observedGeneration: 1, conditions: [], verdict: 'Isolated' };
+      await server.call('PATCH', `${ringsPath('monitoring')}/${name}/status`, { status });
+    }
+    const { ok, output, log, runs } = await uninstall(() => EXITED);
+    t.ok(ok, `${output}\n${log}`);
+    t.strictSame([...runs.slice(0, 2), ...runs.slice(2).sort()], ['allow n2', 'allow n1', 'remove n1', 'remove n2']);
+    t.strictSame(
+      (await get(ringsPath())).items.map(({ metadata, status }: KubernetesObject) => [metadata.name, status?.verdict]),
+      [
+        ['other', 'Isolated'],
+        ['written', undefined],
+      ],
+      "a user's spec and another installation's ring are kept",
+    );
+    const rbac = '/apis/rbac.authorization.k8s.io/v1';
+    const paths = [
+      ...['services', 'serviceaccounts'].map((kind) => `/api/v1/namespaces/ringfence/${kind}`),
+      ...['roles', 'rolebindings'].map((kind) => `${rbac}/namespaces/ringfence/${kind}`),
+      ...['clusterroles', 'clusterrolebindings'].map((kind) => `${rbac}/${kind}`),
+      '/apis/batch/v1/jobs',
+      '/api/v1/pods?labelSelector=ringfence.dev/removal',
+    ];
+    for (const path of paths) {
+      const names = (await get(path)).items.map(({ metadata }: KubernetesObject) => metadata.name);
+      t.strictSame(
+        names.filter((name: string) => name.startsWith('ringfence')),
+        [],
+        path,
+      );
+    }
   });
 });

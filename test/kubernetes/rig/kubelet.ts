@@ -65,3 +65,65 @@ export function startKubelets(
     },
   };
 }
+
+/** Adds a Linux node. It has no address, so the API server never dials it. */
+export function addNode(server: ApiServer, name: string, { isDown = false, labels = {} } = {}): Promise<unknown> {
+  return server.call('POST', '/api/v1/nodes', {
+    metadata: { name, labels: { 'kubernetes.io/os': 'linux', ...labels } },
+    status: {
+      nodeInfo: { operatingSystem: 'linux', architecture: 'amd64' },
+      conditions: [{ type: 'Ready', status: isDown ? 'Unknown' : 'True' }],
+    },
+  });
+}
+
+export interface RemoverRun {
+  readonly pod: KubernetesObject;
+  readonly node: string;
+  readonly round: string;
+  readonly isEphemeral: boolean;
+  readonly atMs: number;
+}
+
+export const EXITED = { terminated: { exitCode: 0 } };
+
+/** Gives each remover container the state that `outcomeOf` returns, or rejects its pod. Runs until `stop`. */
+export function runRemovers(
+  server: ApiServer,
+  outcomeOf: (run: RemoverRun) => { state?: object; rejection?: string } = () => ({ state: EXITED }),
+): { readonly runs: RemoverRun[]; stop(): Promise<void> } {
+  const runs: RemoverRun[] = [];
+  let isStopped = false;
+  const visit = async (pod: KubernetesObject): Promise<void> => {
+    const { metadata, spec, status } = pod;
+    const isEphemeral = spec.ephemeralContainers !== undefined;
+    if (!isEphemeral && metadata.labels?.['ringfence.dev/removal'] === undefined) return;
+    const key = isEphemeral ? 'ephemeralContainerStatuses' : 'containerStatuses';
+    const known = status[key] ?? [];
+    const container = (spec.ephemeralContainers ?? spec.containers)[known.length];
+    if (container === undefined || status.phase === 'Failed') return;
+    const { name } = container;
+    const run = { pod, node: spec.nodeName, round: name.split('-')[0], isEphemeral, atMs: performance.now() };
+    runs.push(run);
+    const { state, rejection } = outcomeOf(run);
+    const next =
+      rejection === undefined ? { [key]: [...known, { name, state }] } : { phase: 'Failed', reason: rejection };
+    await server.call('PATCH', `/api/v1/namespaces/${metadata.namespace}/pods/${metadata.name}/status`, {
+      status: next,
+    });
+  };
+  const loop = async (): Promise<void> => {
+    while (!isStopped) {
+      for (const pod of ((await server.call('GET', '/api/v1/pods')) as KubernetesObject).items) await visit(pod);
+      await new Promise((resolve) => setTimeout(resolve, POLL_MS));
+    }
+  };
+  const ended = loop();
+  return {
+    runs,
+    stop() {
+      isStopped = true;
+      return ended;
+    },
+  };
+}

@@ -5,10 +5,17 @@
 
 import { type Clock, SYSTEM_CLOCK, sleep } from '../../../base/process/clock.ts';
 import { CliError, EXIT } from '../../../base/process/exit.ts';
-import { createApi, settingsInPod, type WritableApi } from '../../../inputs/kubernetes/api.ts';
+import { createApi, settingsInPod } from '../../../inputs/kubernetes/api.ts';
 import { RING_KIND, ringsPath } from '../../../inputs/kubernetes/gossip-ring.ts';
 import type { Pod } from '../../../inputs/kubernetes/pod.ts';
-import { type Installation, ignoreStatus, listOwnGateways, listOwnRings, switchPathOf } from './installation.ts';
+import {
+  type ClusterApi,
+  type Installation,
+  ignoreStatus,
+  listOwnGateways,
+  listOwnRings,
+  switchPathOf,
+} from './installation.ts';
 import { Removers } from './removers.ts';
 import { failureLines, type GatewayOutcome, removeInRounds } from './rounds.ts';
 
@@ -19,7 +26,7 @@ const FIRST_REQUEST_MAX_MS = 15_000;
 const POLL_MS = 500;
 
 export interface Hook {
-  readonly api: WritableApi;
+  readonly api: ClusterApi;
   readonly clock: Clock;
   readonly installation: Installation;
   log(line: string): void;

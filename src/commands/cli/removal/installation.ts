@@ -1,7 +1,13 @@
 /** An installation whose nftables rules are to be removed, and what the cluster has left of it. */
 
 import { groups } from '../../../base/process/group-by.ts';
-import type { KubernetesApi } from '../../../inputs/kubernetes/api.ts';
+import { parseJson } from '../../../base/process/json.ts';
+import {
+  ANSWER_MAX_MS,
+  BUFFERED_MAX_BYTES,
+  type PageReader,
+  type WritableApi,
+} from '../../../inputs/kubernetes/api.ts';
 import { ApiError } from '../../../inputs/kubernetes/api-error.ts';
 import { fieldsOf } from '../../../inputs/kubernetes/fields.ts';
 import { listRingObjects, type RingObject } from '../../../inputs/kubernetes/gossip-ring.ts';
@@ -10,6 +16,8 @@ import type { Pod } from '../../../inputs/kubernetes/pod.ts';
 import { listPods } from '../../../inputs/kubernetes/pod-watch.ts';
 import { RELEASE_LABEL } from '../../../modes/gateway/known-apps.ts';
 import { GATEWAY_PODS } from '../../../modes/gateway/other-gateways.ts';
+
+export type ClusterApi = WritableApi & PageReader;
 
 export interface Installation extends InstallationName {
   /** Runs with a gateway's privileges, so it must never come from an object that a tenant can write. */
@@ -29,11 +37,11 @@ export function isSameInstallation(a: InstallationName, b: InstallationName): bo
 }
 
 /** Lists the gateway pods of all installations. Anyone can copy a gateway's labels, but not its privileges. */
-export async function listGateways(api: KubernetesApi): Promise<readonly Pod[]> {
+export async function listGateways(api: ClusterApi): Promise<readonly Pod[]> {
   return (await listPods(api, [GATEWAY_PODS], [])).filter(({ isPrivileged, finished }) => isPrivileged && !finished);
 }
 
-export async function listOwnGateways(api: KubernetesApi, installation: InstallationName): Promise<readonly Pod[]> {
+export async function listOwnGateways(api: ClusterApi, installation: InstallationName): Promise<readonly Pod[]> {
   const selector = `${GATEWAY_PODS},${RELEASE_LABEL}=${installation.release}`;
   return (await listPods(api, [selector], [installation.namespace])).filter(({ finished }) => !finished);
 }
@@ -48,7 +56,7 @@ export function otherInstallations(
 }
 
 /** A status identifies its installation by the UID of a Lease, which may be gone. So this excludes the others' rings. */
-export async function listOwnRings(api: KubernetesApi, own: InstallationName): Promise<readonly RingObject[]> {
+export async function listOwnRings(api: ClusterApi, own: InstallationName): Promise<readonly RingObject[]> {
   const otherUids = new Set<unknown>();
   for (const [pod] of otherInstallations(await listGateways(api), own)) {
     const { namespace, release } = installationOf(pod);
@@ -67,8 +75,9 @@ export function switchPathOf(installation: InstallationName): string {
 }
 
 /** Resolves with undefined if the object does not exist. */
-export function getObject(api: KubernetesApi, path: string): Promise<unknown> {
-  return api.get(path, {}, () => {}).catch(ignoreStatus(404));
+export function getObject(api: ClusterApi, path: string): Promise<unknown> {
+  // `api.get` is made for lists, and would omit nested fields.
+  return api.page(path, { maxMs: ANSWER_MAX_MS, maxBytes: BUFFERED_MAX_BYTES }).then(parseJson, ignoreStatus(404));
 }
 
 /** Returns an error handler that turns these HTTP statuses into undefined. */

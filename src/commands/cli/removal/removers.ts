@@ -3,13 +3,12 @@
 import { randomBytes } from 'node:crypto';
 import { type Clock, sleep, timeoutSignal } from '../../../base/process/clock.ts';
 import { inLanes } from '../../../base/process/lanes.ts';
-import type { WritableApi } from '../../../inputs/kubernetes/api.ts';
 import type { ApiError } from '../../../inputs/kubernetes/api-error.ts';
 import { fieldsOf, listOf, textOf } from '../../../inputs/kubernetes/fields.ts';
 import { listAll } from '../../../inputs/kubernetes/watch.ts';
 import { listGatewaysOn } from '../../../modes/gateway/other-gateways.ts';
 import { POD_SECURITY_LABEL } from '../../../modes/sidecar/obstacles.ts';
-import { getObject, type Installation, ignoreStatus } from './installation.ts';
+import { type ClusterApi, getObject, type Installation, ignoreStatus } from './installation.ts';
 import { type RemoverResult, type Round, RUN_LABEL, removerContainer, removerPod, resultOf } from './remover-pod.ts';
 
 /** How long a container may take to start and finish, including the image pull. */
@@ -32,14 +31,14 @@ export class Removers {
   readonly run = randomBytes(4).toString('hex');
   /** Set once some pods have needed a namespace of their own. */
   scratchNamespace: string | undefined;
-  readonly #api: WritableApi;
+  readonly #api: ClusterApi;
   readonly #clock: Clock;
   readonly #installation: Installation;
   readonly #podPaths: string[] = [];
   #creatingScratch: Promise<string> | undefined;
   #polling: Promise<ReadonlyMap<string, PodStatus>> | undefined;
 
-  constructor(api: WritableApi, clock: Clock, installation: Installation) {
+  constructor(api: ClusterApi, clock: Clock, installation: Installation) {
     this.#api = api;
     this.#clock = clock;
     this.#installation = installation;
@@ -159,7 +158,7 @@ export class Removers {
     return this.#polling;
   }
 
-  async #send(...request: Parameters<WritableApi['send']>): Promise<unknown> {
+  async #send(...request: Parameters<ClusterApi['send']>): Promise<unknown> {
     for (let attempt = 1; ; attempt++) {
       try {
         return await this.#api.send(...request);
@@ -174,7 +173,7 @@ export class Removers {
 }
 
 /** Creates a namespace that allows privileged pods on every node. */
-export function createNamespace(api: WritableApi, name: string): Promise<unknown> {
+export function createNamespace(api: ClusterApi, name: string): Promise<unknown> {
   const labels = { [POD_SECURITY_LABEL]: 'privileged', 'security.openshift.io/scc.podSecurityLabelSync': 'false' };
   const metadata = { name, labels, annotations: { 'openshift.io/node-selector': '' } };
   return api.send('POST', '/api/v1/namespaces', { apiVersion: 'v1', kind: 'Namespace', metadata });

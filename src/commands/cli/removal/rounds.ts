@@ -6,18 +6,19 @@
 
 import { oneLine } from '../../../base/process/exit.ts';
 import { groups } from '../../../base/process/group-by.ts';
-import type { KubernetesApi } from '../../../inputs/kubernetes/api.ts';
 import { listOf } from '../../../inputs/kubernetes/fields.ts';
 import { type Pod, readPod } from '../../../inputs/kubernetes/pod.ts';
 import { podPaths } from '../../../inputs/kubernetes/pod-watch.ts';
 import { listAll } from '../../../inputs/kubernetes/watch.ts';
 import { readNode, whyUnfit } from '../../check/gateway-fit.ts';
 import {
+  type ClusterApi,
   getObject,
   type Installation,
   installationOf,
   isSameInstallation,
   listGateways,
+  listOwnGateways,
   listOwnRings,
   otherInstallations,
   switchPathOf,
@@ -48,7 +49,7 @@ export interface RoundsResult {
 
 /** Rejects with an ApiError if the cluster cannot be read. */
 export async function removeInRounds(
-  api: KubernetesApi,
+  api: ClusterApi,
   installation: Installation,
   removers: Removers,
   running: RunningGateways,
@@ -71,16 +72,20 @@ export async function removeInRounds(
   };
 
   const reachable = own.filter(({ node = '' }) => !down.has(node));
-  const served = new Set(reachable.filter(({ ready }) => ready).map(({ node }) => node));
+  const served = readyNodesOf(reachable);
   for (const [node, why] of shared) if (!served.has(node) && !down.has(node)) failures.set(node, why);
-  await Promise.all([
+  const [, confirmed] = await Promise.all([
     allowOn(up.filter((node) => !served.has(node))),
-    running.stopFiltering(reachable).then((outcome) => {
+    running.stopFiltering(reachable).then(async (outcome) => {
       for (const [node, why] of outcome.failures) failures.set(node, why);
-      return allowOn(up.filter((node) => served.has(node) && !outcome.confirmed.has(node)));
+      await allowOn(up.filter((node) => served.has(node) && !outcome.confirmed.has(node)));
+      return [...outcome.confirmed].filter((node) => served.has(node));
     }),
   ]);
   await running.awaitRemoval();
+  // A gateway may have crashed since it confirmed.
+  const stillServed = readyNodesOf(await listOwnGateways(api, installation));
+  await allowOn(confirmed.filter((node) => !stillServed.has(node)));
   await forgetUninvolved(api, installation, own, failures);
   // A node that is down may stay down, and its members are probably dead.
   if ([...failures.keys()].some((node) => !down.has(node))) return { failures, postponed: allowed };
@@ -101,8 +106,12 @@ export function failureLines({ failures, postponed }: RoundsResult): readonly st
   ];
 }
 
+function readyNodesOf(gateways: readonly Pod[]): ReadonlySet<string | undefined> {
+  return new Set(gateways.filter(({ ready }) => ready).map(({ node }) => node));
+}
+
 /** All gateways' rules look alike, so a remover must not run beside a gateway of another installation that is on. */
-async function findSharedNodes(api: KubernetesApi, gateways: readonly Pod[], own: Installation): Promise<Failures> {
+async function findSharedNodes(api: ClusterApi, gateways: readonly Pod[], own: Installation): Promise<Failures> {
   const shared: Failures = new Map();
   for (const pods of otherInstallations(gateways, own)) {
     const other = installationOf(pods[0]);
@@ -115,7 +124,7 @@ async function findSharedNodes(api: KubernetesApi, gateways: readonly Pod[], own
 
 /** Drops the failures of nodes that have neither a gateway nor a pod in a ring's namespace, and so have no rules. */
 async function forgetUninvolved(
-  api: KubernetesApi,
+  api: ClusterApi,
   installation: Installation,
   gateways: readonly Pod[],
   failures: Failures,

@@ -1,5 +1,5 @@
 /**
- * Changes the stage of all fences of a ring. The command line, the kubectl plugin and the uninstall hook all use this
+ * Changes the stage of all fences of a ring. The command line and the kubectl plugin both use this
  * operation. It succeeds only if every fence that may be running has confirmed.
  */
 

@@ -2,7 +2,6 @@
 
 import { spawnSync } from 'node:child_process';
 import { SYSTEM_CLOCK } from '../../../base/process/clock.ts';
-import type { PageReader, WritableApi } from '../../../inputs/kubernetes/api.ts';
 import { ApiError } from '../../../inputs/kubernetes/api-error.ts';
 import { connect, PROXY_URL } from '../../check/connection.ts';
 import { kubectlForwarder } from '../../check/port-forward.ts';
@@ -22,7 +21,6 @@ import { type SwitchContext, turnOff, turnOn } from './switch.ts';
 export type OffFlags = Target & GatewayFilter & { readonly image?: string | undefined };
 
 interface Context extends SwitchContext {
-  readonly api: WritableApi & PageReader;
   readonly cluster: Cluster;
 }
 

@@ -1,12 +1,12 @@
 /** Finds an installation by whatever the cluster has left of it. */
 
-import type { KubernetesApi } from '../../../inputs/kubernetes/api.ts';
 import { fieldsOf, listOf, textOf, textsOf } from '../../../inputs/kubernetes/fields.ts';
 import { type InstallationName, offServiceNameOf } from '../../../inputs/kubernetes/off-switch.ts';
 import { type Collection, listAll } from '../../../inputs/kubernetes/watch.ts';
 import { APP_NAME_LABEL, RELEASE_LABEL } from '../../../modes/gateway/known-apps.ts';
 import { INSTALLATIONS } from '../../check/recorded-installation.ts';
 import {
+  type ClusterApi,
   getObject,
   type Installation,
   ignoreStatus,
@@ -26,7 +26,7 @@ export interface FoundInstallation extends Installation {
 }
 
 /** Rejects with a CliError if several installations match. */
-export async function findRemains(api: KubernetesApi, filter: GatewayFilter): Promise<FoundInstallation> {
+export async function findRemains(api: ClusterApi, filter: GatewayFilter): Promise<FoundInstallation> {
   const assumed = { namespace: filter.namespace ?? USUAL.namespace, release: filter.release ?? USUAL.release };
   const matches = ({ namespace, release }: InstallationName) =>
     namespace === (filter.namespace ?? namespace) && release === (filter.release ?? release);

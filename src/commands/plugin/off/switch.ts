@@ -3,13 +3,13 @@
 import type { Clock } from '../../../base/process/clock.ts';
 import { EXIT } from '../../../base/process/exit.ts';
 import { count } from '../../../base/terminal/text.ts';
-import type { WritableApi } from '../../../inputs/kubernetes/api.ts';
 import { fieldsOf } from '../../../inputs/kubernetes/fields.ts';
 import { offServiceOf, servicesPathOf } from '../../../inputs/kubernetes/off-switch.ts';
 import type { Pod } from '../../../inputs/kubernetes/pod.ts';
 import { markGossipRings } from '../../../modes/leader/off-status.ts';
 import { someOf } from '../../check/some-of.ts';
 import {
+  type ClusterApi,
   getObject,
   ignoreStatus,
   listOwnGateways,
@@ -23,7 +23,7 @@ import { deleteCommands } from './restarts.ts';
 import { type OffScripts, SwitchedGateways } from './running-gateways.ts';
 
 export interface SwitchContext {
-  readonly api: WritableApi;
+  readonly api: ClusterApi;
   readonly clock: Clock;
   readonly installation: FoundInstallation;
   /** The start of printed kubectl commands, and of printed plugin commands. */
@@ -47,10 +47,12 @@ export async function turnOff(context: SwitchContext, removers: Removers, script
   if (unmarked.length > 0) log(`Could not mark every GossipRing as Off: ${unmarked[0]}`);
   if (gateways.retired.length > 0) {
     log(
-      `Retired ${count(gateways.retired.length, 'gateway')} that did not see the switch, as with 0.4.0 or without the API server. A gateway of 0.4.0 filters again if it restarts, so upgrade or uninstall it. After \`on\`, restart them:`,
+      `Retired ${count(gateways.retired.length, 'gateway')} that did not see the switch, as with 0.4.0 or without the API server. They fence nothing until they restart. After \`on\`, run:`,
     );
     for (const command of deleteCommands(kubectl, gateways.retired)) log(command);
   }
+  if ((await listOwnGateways(api, installation)).some(ignoresSwitch))
+    log('WARNING: Gateways of 0.4.0 ignore the switch, and filter again if they restart. Upgrade or uninstall them.');
   if (result.failures.size === 0) {
     log(`Ringfence is off, and no node filters gossip. ${nextStep}`);
     return EXIT.ok;
@@ -98,6 +100,10 @@ export async function turnOn({ api, installation, kubectl, plugin, log }: Switch
     );
   }
   return EXIT.ok;
+}
+
+function ignoresSwitch({ labels }: Pod): boolean {
+  return /^0\.[0-4]\./.test(labels['app.kubernetes.io/version'] ?? '');
 }
 
 function nodeOf({ node, unschedulable, name }: Pod): string {
