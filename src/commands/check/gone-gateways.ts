@@ -1,6 +1,6 @@
 /**
- * Finds rings that have lost their gateways, and may still have the gateways' nftables rules. The check cannot see these
- * rules. `helm uninstall` removes them, clears the GossipRings, and deletes the chart's ClusterRoleBinding. After any
+ * Finds rings that have lost their gateways, and may still have the gateways' nftables rules. The check cannot see
+ * them. `helm uninstall` removes them, clears the GossipRings, and deletes the chart's ClusterRoleBinding. After any
  * other removal, they remain on each node whose gateway was not running. No I/O.
  */
 import { ringIdOf } from '../../inputs/config/resolve.ts';

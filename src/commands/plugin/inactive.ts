@@ -12,14 +12,17 @@ import { INSTALLATIONS } from '../check/recorded-installation.ts';
 import { commandFor } from '../check/target.ts';
 import type { Cluster } from './context.ts';
 import { execArgs } from './exec.ts';
-import type { GatewayFilter } from './installation.ts';
 import { runKubectl } from './kubectl.ts';
-import { pluginCommand } from './messages.ts';
+import { type InstallationFlags, pluginCommand } from './messages.ts';
 import { printPageScript } from './probe.ts';
 import { PROBE_MAX_MS } from './search.ts';
 
 /** Returns a sentence if the installation of `gateway` is off. Never rejects. */
-export async function explainOff(cluster: Cluster, filter: GatewayFilter, gateway?: Pod): Promise<string | undefined> {
+export async function explainOff(
+  cluster: Cluster,
+  filter: InstallationFlags,
+  gateway?: Pod,
+): Promise<string | undefined> {
   const namespace = gateway?.namespace ?? filter.namespace;
   const name = offServiceNameOf(gateway?.labels[RELEASE_LABEL] ?? filter.release ?? 'ringfence');
   const scope = namespace === undefined ? '--all-namespaces' : `--namespace=${namespace}`;
@@ -29,7 +32,7 @@ export async function explainOff(cluster: Cluster, filter: GatewayFilter, gatewa
 }
 
 /** For a cluster without gateway pods. Returns undefined if it has no trace of an installation. Never rejects. */
-export async function explainNoGateways(cluster: Cluster, filter: GatewayFilter): Promise<string | undefined> {
+export async function explainNoGateways(cluster: Cluster, filter: InstallationFlags): Promise<string | undefined> {
   const [off, bindings, rings] = await Promise.all([
     explainOff(cluster, filter),
     list(cluster, ['clusterrolebindings', `--selector=${INSTALLATIONS.query['labelSelector']}`]),

@@ -9,14 +9,12 @@ import { commandFor } from '../check/target.ts';
 import { type Cluster, describeCluster } from './context.ts';
 import { explainNoGateways, explainOff } from './inactive.ts';
 import { KubectlError, queryKubectl } from './kubectl.ts';
-import { forbidden, pluginError, withAdvice } from './messages.ts';
+import { forbidden, type InstallationFlags, pluginError, withAdvice } from './messages.ts';
 
 /** The namespace that the documentation installs into. */
 const USUAL_NAMESPACE = 'ringfence';
 
-export interface GatewayFilter {
-  readonly namespace?: string | undefined;
-  readonly release?: string | undefined;
+export interface GatewayFilter extends InstallationFlags {
   readonly node?: string | undefined;
 }
 

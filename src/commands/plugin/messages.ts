@@ -3,7 +3,11 @@
 import { CliError, EXIT, oneLine } from '../../base/process/exit.ts';
 import { shellWord } from '../../core/protocol/codec/text.ts';
 import { commandFor, type Target } from '../check/target.ts';
-import type { GatewayFilter } from './installation.ts';
+
+export interface InstallationFlags {
+  readonly namespace?: string | undefined;
+  readonly release?: string | undefined;
+}
 
 export function pluginError(message: string, exitCode: number = EXIT.failure): CliError {
   return new CliError(exitCode, [oneLine(`kubectl ringfence: ${message}`)]);
@@ -26,7 +30,7 @@ export function forbidden(permission: string, namespace: string): CliError {
 }
 
 /** Returns the start of a plugin command that reaches the same cluster and installation. */
-export function pluginCommand({ namespace, release, ...target }: Target & GatewayFilter): string {
+export function pluginCommand({ namespace, release, ...target }: Target & InstallationFlags): string {
   return [
     commandFor('kubectl', target).replace('kubectl', 'kubectl ringfence'),
     ...(namespace === undefined ? [] : ['-n', shellWord(namespace)]),

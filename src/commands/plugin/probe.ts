@@ -19,8 +19,8 @@ export const ADMIN_PORT = Number(new URL(DEFAULT_ADMIN).port);
 const OVERVIEW_PATH = '/api/v1/overview';
 
 /**
- * Returns a script that prints a page of the admin API. It runs in the gateway's pod, where Node.js is available but curl is not. The
- * script has its own timeout, because stopping kubectl does not stop a process in the pod.
+ * Returns a script that prints a page of the admin API. It runs in the gateway's pod, which has Node.js but no curl.
+ * The script has its own timeout, because stopping kubectl does not stop a process in the pod.
  */
 export const printPageScript = (path: string): string => `
   const signal = AbortSignal.timeout(${PROBE_MAX_MS});

@@ -29,6 +29,7 @@ t.test('a whole ring with a label of its own is well, and nothing but GET is sen
       stage: null,
       mergedWith: [],
       parts: [],
+      cutOff: [],
       findings: [],
       signals: [],
       notes: [],
@@ -89,7 +90,9 @@ t.test('a split ring has its parts', async (t) => {
   const a = ring('a', 3);
   gossip([a[1], a[2]], { ...a[0].self, Name: 'a-0-ffffffff' });
   gossip([a[0]]);
-  matches(t, (await check(t, { pods: a })).rings, [{ verdict: 'split', parts: [['a-1', 'a-2'], ['a-0']] }]);
+  matches(t, (await check(t, { pods: a })).rings, [
+    { verdict: 'split', parts: [['a-1', 'a-2'], ['a-0']], cutOff: [{ namespace: 'default', name: 'a-0' }] },
+  ]);
 });
 
 t.test('a pod that joins meanwhile is no split', async (t) => {

@@ -4,7 +4,7 @@ import { chownSync, existsSync, readdirSync, readFileSync, readlinkSync, statSyn
 import { join } from 'node:path';
 import t from 'tap';
 import { shippedPackages } from '../../../scripts/release/packages.ts';
-import { type Round, removerContainer } from '../../../src/commands/cli/removal/remover-pod.ts';
+import { type RemovalRound, removerContainer } from '../../../src/commands/cli/removal/remover-pod.ts';
 import { injectPod, type Patched } from '../../../src/modes/sidecar/inject.ts';
 import { PROBE_EVERY_MS } from '../../../src/proxy/transparent/kernel/port-watch-rules.ts';
 import { copyDist } from '../../lab/dist.ts';
@@ -185,7 +185,7 @@ t.test('the image', { skip }, async (t) => {
     await container.signal('TERM');
     t.equal(await container.exited(), 0, 'SIGTERM reaches the gateway, which shuts down cleanly');
     const all = `${first}${mount(a2)}touch ${netns}/left-over`;
-    const remover = (round: Round) => {
+    const remover = (round: RemovalRound) => {
       const container = removerContainer(round, round, { namespace: 'ringfence', release: 'ringfence' });
       return run(container as Container, state, all);
     };

@@ -1,23 +1,22 @@
 /**
- * `ringfence uninstall-hook`, which the chart's templates/remove.yaml runs after Helm has deleted the gateways. It
- * cleans up after gateways that were not running, and clears the GossipRings.
+ * The uninstall hook, which runs after Helm has deleted the gateways. It cleans up after gateways that were not
+ * running, and clears the GossipRings.
  */
 
-import { type Clock, SYSTEM_CLOCK, sleep } from '../../../base/process/clock.ts';
-import { CliError, EXIT } from '../../../base/process/exit.ts';
-import { createApi, settingsInPod } from '../../../inputs/kubernetes/api.ts';
+import { type Clock, sleep } from '../../../base/process/clock.ts';
+import { EXIT } from '../../../base/process/exit.ts';
 import { RING_KIND, ringsPath } from '../../../inputs/kubernetes/gossip-ring.ts';
 import type { Pod } from '../../../inputs/kubernetes/pod.ts';
 import {
   type ClusterApi,
-  type Installation,
   ignoreStatus,
   listOwnGateways,
   listOwnRings,
+  type RemovalTarget,
   switchPathOf,
 } from './installation.ts';
 import { Removers } from './removers.ts';
-import { failureLines, type GatewayOutcome, removeInRounds } from './rounds.ts';
+import { failureLines, removeInRounds, type StopOutcome } from './rounds.ts';
 
 /** Longer than the termination grace period of a gateway's pod. */
 const GATEWAYS_MAX_MS = 60_000;
@@ -28,31 +27,8 @@ const POLL_MS = 500;
 export interface Hook {
   readonly api: ClusterApi;
   readonly clock: Clock;
-  readonly installation: Installation;
+  readonly installation: RemovalTarget;
   log(line: string): void;
-}
-
-/** Throws a CliError outside the chart's Job. Only the chart of 0.4.0 passes a `step`. */
-export function uninstallHook(step: string | undefined): Promise<number> {
-  const { NAMESPACE: namespace, NAME: release, IMAGE: image, NETNS_DIR, PULL_SECRETS, SERVICE_ACCOUNT } = process.env;
-  const settings = settingsInPod(process.env);
-  if (settings === undefined || namespace === undefined || release === undefined) {
-    throw new CliError(EXIT.usage, [
-      'ringfence: only the Helm chart runs this command. To uninstall, use helm uninstall',
-    ]);
-  }
-  if (step !== undefined) {
-    throw new CliError(EXIT.failure, [
-      'ringfence: the chart is older than this image, so nothing was uninstalled. Run kubectl ringfence off, and then helm uninstall with --no-hooks',
-    ]);
-  }
-  const pullSecrets = PULL_SECRETS?.split(' ').filter((name) => name !== '');
-  const installation = { namespace, release, image, netnsDir: NETNS_DIR, pullSecrets, serviceAccount: SERVICE_ACCOUNT };
-  const log = (line: string) => void process.stdout.write(`${line}\n`);
-  // The clock's timers do not keep the process alive.
-  const keepAlive = setInterval(() => {}, GATEWAYS_MAX_MS);
-  const api = createApi(settings, SYSTEM_CLOCK);
-  return runHook({ api, clock: SYSTEM_CLOCK, installation, log }).finally(() => clearInterval(keepAlive));
 }
 
 /** Resolves with the exit code. Never rejects. */
@@ -93,7 +69,7 @@ async function awaitApiServer({ api, clock, installation }: Hook): Promise<unkno
 }
 
 /** No gateway counts as confirmed, because one that had lost the API server exits without removing its rules. */
-async function awaitExit({ api, clock, installation }: Hook, gateways: readonly Pod[]): Promise<GatewayOutcome> {
+async function awaitExit({ api, clock, installation }: Hook, gateways: readonly Pod[]): Promise<StopOutcome> {
   const endMs = clock.now() + GATEWAYS_MAX_MS;
   let left = gateways.filter(({ running }) => running);
   while (left.length > 0 && clock.now() < endMs) {

@@ -19,7 +19,7 @@ import { GATEWAY_PODS } from '../../../modes/gateway/other-gateways.ts';
 
 export type ClusterApi = WritableApi & PageReader;
 
-export interface Installation extends InstallationName {
+export interface RemovalTarget extends InstallationName {
   /** Runs with a gateway's privileges, so it must never come from an object that a tenant can write. */
   readonly image?: string | undefined;
   readonly netnsDir?: string | undefined;
@@ -28,7 +28,7 @@ export interface Installation extends InstallationName {
   readonly serviceAccount?: string | undefined;
 }
 
-export function installationOf({ namespace, labels }: Pick<Pod, 'namespace' | 'labels'>): InstallationName {
+export function installationNameOf({ namespace, labels }: Pick<Pod, 'namespace' | 'labels'>): InstallationName {
   return { namespace, release: labels[RELEASE_LABEL] ?? '' };
 }
 
@@ -37,7 +37,7 @@ export function isSameInstallation(a: InstallationName, b: InstallationName): bo
 }
 
 /** Lists the gateway pods of all installations. Anyone can copy a gateway's labels, but not its privileges. */
-export async function listGateways(api: ClusterApi): Promise<readonly Pod[]> {
+export async function listAllGateways(api: ClusterApi): Promise<readonly Pod[]> {
   return (await listPods(api, [GATEWAY_PODS], [])).filter(({ isPrivileged, finished }) => isPrivileged && !finished);
 }
 
@@ -51,15 +51,15 @@ export function otherInstallations(
   gateways: readonly Pod[],
   own: InstallationName,
 ): readonly (readonly [Pod, ...Pod[]])[] {
-  const others = gateways.filter((pod) => !isSameInstallation(installationOf(pod), own));
-  return groups(others, (pod) => switchPathOf(installationOf(pod)));
+  const others = gateways.filter((pod) => !isSameInstallation(installationNameOf(pod), own));
+  return groups(others, (pod) => switchPathOf(installationNameOf(pod)));
 }
 
-/** A status identifies its installation by the UID of a Lease, which may be gone. So this excludes the others' rings. */
+/** A status identifies its installation by the UID of a Lease, which may be gone. So this excludes others' rings. */
 export async function listOwnRings(api: ClusterApi, own: InstallationName): Promise<readonly RingObject[]> {
   const otherUids = new Set<unknown>();
-  for (const [pod] of otherInstallations(await listGateways(api), own)) {
-    const { namespace, release } = installationOf(pod);
+  for (const [pod] of otherInstallations(await listAllGateways(api), own)) {
+    const { namespace, release } = installationNameOf(pod);
     const lease = await getObject(api, `/apis/coordination.k8s.io/v1/namespaces/${namespace}/leases/${release}`);
     otherUids.add(fieldsOf(fieldsOf(lease)['metadata'])['uid']);
   }

@@ -2,9 +2,9 @@
 
 import { fieldsOf, listOf, textOf } from '../../../inputs/kubernetes/fields.ts';
 import { APP_NAME_LABEL } from '../../../modes/gateway/known-apps.ts';
-import type { Installation } from './installation.ts';
+import type { RemovalTarget } from './installation.ts';
 
-export type Round = 'allow' | 'remove';
+export type RemovalRound = 'allow' | 'remove';
 
 /** `why` is undefined if the container has succeeded. `isRejected` means that the kubelet did not admit the pod. */
 export interface RemoverResult {
@@ -15,7 +15,7 @@ export interface RemoverResult {
 /** The label whose value identifies one run of the command. */
 export const RUN_LABEL = 'ringfence.dev/removal';
 
-const SCRIPTS: Readonly<Record<Round, string>> = {
+const SCRIPTS: Readonly<Record<RemovalRound, string>> = {
   // Rules that cannot be changed, as with an image of 0.4.0, must still stop filtering.
   allow: 'ringfence gateway --allow-all || exec ringfence gateway --remove',
   remove: 'rm -f /var/lib/ringfence/state.json /var/lib/ringfence/state.json.pods && exec ringfence gateway --remove',
@@ -25,7 +25,7 @@ const SCRIPTS: Readonly<Record<Round, string>> = {
 const STUCK = /Image|^CreateContainer/;
 
 /** Has a gateway's privileges and volume names, so that it can also run in a gateway's pod. */
-export function removerContainer(name: string, round: Round, { image }: Installation): object {
+export function removerContainer(name: string, round: RemovalRound, { image }: RemovalTarget): object {
   return {
     name,
     image,
@@ -49,10 +49,10 @@ export function removerContainer(name: string, round: Round, { image }: Installa
 }
 
 /**
- * The pod fits on a full node: it bypasses the scheduler, needs no pod IP, and requests nothing. The zeros are explicit,
- * because a LimitRange would fill in its defaults. Without the label `app.kubernetes.io/instance`, Argo CD ignores it.
+ * The pod fits on a full node: it bypasses the scheduler, needs no pod IP, and requests nothing. Without the explicit
+ * zeros, a LimitRange would add its defaults. Without the label `app.kubernetes.io/instance`, Argo CD ignores the pod.
  */
-export function removerPod(node: string, container: object, installation: Installation, run: string): object {
+export function removerPod(node: string, container: object, installation: RemovalTarget, run: string): object {
   const { release, netnsDir = '/var/run/netns', pullSecrets = [], serviceAccount } = installation;
   return {
     apiVersion: 'v1',

@@ -8,8 +8,15 @@ import { fieldsOf, listOf, textOf } from '../../../inputs/kubernetes/fields.ts';
 import { listAll } from '../../../inputs/kubernetes/watch.ts';
 import { listGatewaysOn } from '../../../modes/gateway/other-gateways.ts';
 import { POD_SECURITY_LABEL } from '../../../modes/sidecar/obstacles.ts';
-import { type ClusterApi, getObject, type Installation, ignoreStatus } from './installation.ts';
-import { type RemoverResult, type Round, RUN_LABEL, removerContainer, removerPod, resultOf } from './remover-pod.ts';
+import { type ClusterApi, getObject, ignoreStatus, type RemovalTarget } from './installation.ts';
+import {
+  type RemovalRound,
+  type RemoverResult,
+  RUN_LABEL,
+  removerContainer,
+  removerPod,
+  resultOf,
+} from './remover-pod.ts';
 
 /** How long a container may take to start and finish, including the image pull. */
 export const REMOVER_MAX_MS = 45_000;
@@ -33,19 +40,19 @@ export class Removers {
   scratchNamespace: string | undefined;
   readonly #api: ClusterApi;
   readonly #clock: Clock;
-  readonly #installation: Installation;
+  readonly #installation: RemovalTarget;
   readonly #podPaths: string[] = [];
   #creatingScratch: Promise<string> | undefined;
   #polling: Promise<ReadonlyMap<string, PodStatus>> | undefined;
 
-  constructor(api: ClusterApi, clock: Clock, installation: Installation) {
+  constructor(api: ClusterApi, clock: Clock, installation: RemovalTarget) {
     this.#api = api;
     this.#clock = clock;
     this.#installation = installation;
   }
 
   /** Never rejects. */
-  async runOn(nodes: Iterable<string>, round: Round): Promise<Failures> {
+  async runOn(nodes: Iterable<string>, round: RemovalRound): Promise<Failures> {
     const failures: Failures = new Map();
     const visits: Promise<unknown>[] = [];
     // Only the creation of a pod occupies a lane, so all pods run concurrently.
@@ -66,7 +73,7 @@ export class Removers {
   }
 
   /** Resolves with the reason for a failure. */
-  async #finish(node: string, round: Round, creating: Promise<string>): Promise<string | undefined> {
+  async #finish(node: string, round: RemovalRound, creating: Promise<string>): Promise<string | undefined> {
     const result = await creating.then(
       (uid) => this.#awaitResult(async () => (await this.#poll()).get(uid)?.status, round),
       ({ message }: Error): RemoverResult => ({ why: message, isRejected: true }),
@@ -79,11 +86,11 @@ export class Removers {
   }
 
   /** Resolves with the pod's UID. */
-  async #createPod(node: string, round: Round): Promise<string> {
+  async #createPod(node: string, round: RemovalRound): Promise<string> {
     const installation = this.#installation;
     if (installation.image === undefined) throw new Error("the gateways' image is not recorded. Pass it with --image");
     const container = removerContainer(round, round, installation);
-    const create = async (settings: Installation) => {
+    const create = async (settings: RemovalTarget) => {
       const path = podsPathOf(settings.namespace);
       const pod = await this.#send('POST', path, removerPod(node, container, settings, this.run));
       const { name, uid } = fieldsOf(fieldsOf(pod)['metadata']);
@@ -110,7 +117,7 @@ export class Removers {
   }
 
   /** Resolves with undefined if the node has no gateway pod. */
-  async #runInGatewayPod(node: string, round: Round): Promise<RemoverResult | undefined> {
+  async #runInGatewayPod(node: string, round: RemovalRound): Promise<RemoverResult | undefined> {
     const gateways = await listGatewaysOn(
       this.#api,
       this.#installation,

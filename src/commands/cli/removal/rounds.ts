@@ -14,19 +14,19 @@ import { readNode, whyUnfit } from '../../check/gateway-fit.ts';
 import {
   type ClusterApi,
   getObject,
-  type Installation,
-  installationOf,
+  installationNameOf,
   isSameInstallation,
-  listGateways,
+  listAllGateways,
   listOwnGateways,
   listOwnRings,
   otherInstallations,
+  type RemovalTarget,
   switchPathOf,
 } from './installation.ts';
 import type { Failures, Removers } from './removers.ts';
 
 /** What has become of the gateways that were ready. */
-export interface GatewayOutcome {
+export interface StopOutcome {
   /** The nodes whose gateways have confirmed that they remove their own rules. */
   readonly confirmed: ReadonlySet<string>;
   /** The nodes whose gateways may keep filtering, or install their rules again. */
@@ -36,7 +36,7 @@ export interface GatewayOutcome {
 /** How the running gateways end their part. Neither method rejects. */
 export interface RunningGateways {
   /** Resolves once each of `gateways` has stopped filtering, is about to, or has failed to. */
-  stopFiltering(gateways: readonly Pod[]): Promise<GatewayOutcome>;
+  stopFiltering(gateways: readonly Pod[]): Promise<StopOutcome>;
   /** Resolves once the confirmed gateways have removed their rules. */
   awaitRemoval(): Promise<void>;
 }
@@ -50,15 +50,15 @@ export interface RoundsResult {
 /** Rejects with an ApiError if the cluster cannot be read. */
 export async function removeInRounds(
   api: ClusterApi,
-  installation: Installation,
+  installation: RemovalTarget,
   removers: Removers,
   running: RunningGateways,
 ): Promise<RoundsResult> {
   const [allNodes, gateways] = await Promise.all([
     listAll(api, [{ path: '/api/v1/nodes', query: {}, read: readNode }]),
-    listGateways(api),
+    listAllGateways(api),
   ]);
-  const own = gateways.filter((pod) => isSameInstallation(installationOf(pod), installation));
+  const own = gateways.filter((pod) => isSameInstallation(installationNameOf(pod), installation));
   const nodes = allNodes.filter((node) => whyUnfit(node) === undefined);
   const down = new Set(nodes.filter(({ isDown }) => isDown).map(({ name }) => name));
   const up = nodes.map(({ name }) => name).filter((node) => !down.has(node));
@@ -111,10 +111,10 @@ function readyNodesOf(gateways: readonly Pod[]): ReadonlySet<string | undefined>
 }
 
 /** All gateways' rules look alike, so a remover must not run beside a gateway of another installation that is on. */
-async function findSharedNodes(api: ClusterApi, gateways: readonly Pod[], own: Installation): Promise<Failures> {
+async function findSharedNodes(api: ClusterApi, gateways: readonly Pod[], own: RemovalTarget): Promise<Failures> {
   const shared: Failures = new Map();
   for (const pods of otherInstallations(gateways, own)) {
-    const other = installationOf(pods[0]);
+    const other = installationNameOf(pods[0]);
     if (await getObject(api, switchPathOf(other)).catch(() => undefined)) continue;
     const why = `the installation ${other.namespace}/${other.release} runs there, and would lose its rules too. Turn it off first`;
     for (const { node } of pods) if (node !== undefined) shared.set(node, why);
@@ -125,7 +125,7 @@ async function findSharedNodes(api: ClusterApi, gateways: readonly Pod[], own: I
 /** Drops the failures of nodes that have neither a gateway nor a pod in a ring's namespace, and so have no rules. */
 async function forgetUninvolved(
   api: ClusterApi,
-  installation: Installation,
+  installation: RemovalTarget,
   gateways: readonly Pod[],
   failures: Failures,
 ): Promise<void> {

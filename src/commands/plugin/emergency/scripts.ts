@@ -1,6 +1,6 @@
 /**
- * The scripts that the emergency command and `off` run in gateway pods. They use only those parts of the admin API that every
- * release has, so the gateways need not be as new as the plugin.
+ * The scripts that the emergency command and `off` run in gateway pods. They also work with the admin API of 0.4.0, so
+ * the gateways need not be as new as the plugin.
  */
 
 import * as z from 'zod';

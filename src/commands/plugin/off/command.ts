@@ -15,7 +15,7 @@ import type { GatewayFilter } from '../installation.ts';
 import { note, pluginCommand, pluginError } from '../messages.ts';
 import { PROBE_MAX_MS } from '../search.ts';
 import { findRemains } from './find.ts';
-import { deleteCommands, findCutOffPods, findWaitingPods, type PodName, WAIT_ENDS_WITHIN_MS } from './restarts.ts';
+import { deleteCommands, findCutOffPods, findStillWaiting, type NamedPod, WAIT_ENDS_WITHIN_MS } from './restarts.ts';
 import { type SwitchContext, turnOff, turnOn } from './switch.ts';
 
 export type OffFlags = Target & GatewayFilter & { readonly image?: string | undefined };
@@ -84,13 +84,13 @@ function cleanUpAtExit({ cluster, installation, plugin }: Context, { run, scratc
 async function printRestarts(context: Context, waitEndsMs: number): Promise<void> {
   const { api, clock, cluster, installation, kubectl, log } = context;
   note('Looking for pods that need a restart');
-  const print = async (what: string, finding: Promise<readonly PodName[]>): Promise<void> => {
+  const print = async (what: string, finding: Promise<readonly NamedPod[]>): Promise<void> => {
     const pods = await finding.catch(({ message }: Error) => log(`Could not look for pods that ${what}: ${message}`));
     if (pods === undefined || pods.length === 0) return;
     log(`These pods ${what}, and need a restart:`);
     for (const command of deleteCommands(kubectl, pods)) log(command);
   };
-  await print('still wait for a gateway', findWaitingPods(api, clock, installation.namespace, waitEndsMs));
+  await print('still wait for a gateway', findStillWaiting(api, clock, installation.namespace, waitEndsMs));
   const forwarder = kubectlForwarder(cluster, clock);
   const options = { api, forwarder, clock, gateway: defaultSettings(), target: cluster, chart: '', onProgress() {} };
   await print('are still cut off from their ring', findCutOffPods(options));

@@ -8,10 +8,10 @@ import { INSTALLATIONS } from '../../check/recorded-installation.ts';
 import {
   type ClusterApi,
   getObject,
-  type Installation,
   ignoreStatus,
-  installationOf,
-  listGateways,
+  installationNameOf,
+  listAllGateways,
+  type RemovalTarget,
 } from '../../cli/removal/installation.ts';
 import type { GatewayFilter } from '../installation.ts';
 import { pluginError } from '../messages.ts';
@@ -19,7 +19,7 @@ import { pluginError } from '../messages.ts';
 /** The namespace and the release that the documentation installs. */
 const USUAL: InstallationName = { namespace: 'ringfence', release: 'ringfence' };
 
-export interface FoundInstallation extends Installation {
+export interface FoundInstallation extends RemovalTarget {
   readonly hasDaemonSet: boolean;
   /** False if only the flags and the defaults name it. */
   readonly hasTraces: boolean;
@@ -37,7 +37,7 @@ export async function findRemains(api: ClusterApi, filter: GatewayFilter): Promi
   const recorded = await list(INSTALLATIONS);
   let names: readonly InstallationName[] = [
     ...recorded,
-    ...(await listGateways(api)).map(installationOf).filter(matches),
+    ...(await listAllGateways(api)).map(installationNameOf).filter(matches),
   ];
   // A tenant can create these two, so they count only if nothing else is left.
   if (names.length === 0)
@@ -77,7 +77,7 @@ function nameOf(object: unknown, defaultRelease: string): InstallationName & { r
   return { uid: textOf(uid), namespace: textOf(namespace), release: textsOf(labels)[RELEASE_LABEL] ?? defaultRelease };
 }
 
-function readTemplate(daemonSet: unknown): Omit<Installation, keyof InstallationName> {
+function readTemplate(daemonSet: unknown): Omit<RemovalTarget, keyof InstallationName> {
   const { spec } = fieldsOf(fieldsOf(fieldsOf(daemonSet)['spec'])['template']);
   const { containers, volumes, imagePullSecrets, serviceAccountName } = fieldsOf(spec);
   const named = (items: unknown, wanted: string) =>

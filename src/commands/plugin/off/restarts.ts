@@ -12,10 +12,10 @@ import { type CheckOptions, checkCluster } from '../../check/check.ts';
 export const WAIT_ENDS_WITHIN_MS = 45_000;
 const POLL_MS = 3_000;
 
-export type PodName = Pick<Pod, 'namespace' | 'name'>;
+export type NamedPod = Pick<Pod, 'namespace' | 'name'>;
 
 /** Resolves with the pods that still wait for the gateways in `namespace` at `endMs`, or that cannot stop waiting. */
-export async function findWaitingPods(
+export async function findStillWaiting(
   api: KubernetesApi,
   clock: Clock,
   namespace: string,
@@ -41,11 +41,11 @@ export async function findWaitingPods(
 }
 
 /** Resolves with the members of Loki, Tempo and Mimir that are outside the largest part of their ring. */
-export async function findCutOffPods(options: CheckOptions): Promise<readonly PodName[]> {
+export async function findCutOffPods(options: CheckOptions): Promise<readonly NamedPod[]> {
   return (await checkCluster(options)).rings.flatMap(({ cutOff }) => cutOff);
 }
 
-export function deleteCommands(kubectl: string, pods: readonly PodName[]): readonly string[] {
+export function deleteCommands(kubectl: string, pods: readonly NamedPod[]): readonly string[] {
   return groups(pods, ({ namespace }) => namespace).map(
     (same) => `  ${kubectl} delete pod -n ${same[0].namespace} ${same.map(({ name }) => name).join(' ')}`,
   );

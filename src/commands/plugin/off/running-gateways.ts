@@ -7,7 +7,7 @@ import { listPodsNamed } from '../../../inputs/kubernetes/pod-watch.ts';
 import { OFF_WITHIN_MS } from '../../../modes/gateway/wind-down.ts';
 import { withDeadline } from '../../check/deadline.ts';
 import type { Failures } from '../../cli/removal/removers.ts';
-import type { GatewayOutcome, RunningGateways } from '../../cli/removal/rounds.ts';
+import type { RunningGateways, StopOutcome } from '../../cli/removal/rounds.ts';
 import type { GatewayScripts } from '../emergency/scripts.ts';
 import { sweep } from '../emergency/sweep.ts';
 import { PROBE_MAX_MS } from '../search.ts';
@@ -31,7 +31,7 @@ export class SwitchedGateways implements RunningGateways {
     this.#clock = clock;
   }
 
-  async stopFiltering(gateways: readonly Pod[]): Promise<GatewayOutcome> {
+  async stopFiltering(gateways: readonly Pod[]): Promise<StopOutcome> {
     const running = gateways.filter((pod) => pod.running);
     const first = running.find(({ ready }) => ready);
     // One gateway queries all others, which is fast at any scale.
