@@ -21,7 +21,8 @@ async function setUp(t: Test) {
   const [one, two] = await Promise.all([addGateway('one'), addGateway('two')]);
   const [podA, podB] = [podOf(a, 'one'), podOf(b, 'two')];
   await Promise.all([fence(one, podA, [podB]), fence(two, podB, [podA])]);
-  await until('they have seen marks', () => hasBoth(a.host, 'marking', b.host) && hasBoth(b.host, 'marking', a.host));
+  await until('they are members', () => hasBoth(a.host, 'members', b.host) && hasBoth(b.host, 'members', a.host));
+  await talks(t, a, b);
   return { lab, a, b, bare, one, two };
 }
 

@@ -11,29 +11,34 @@ import { type ProofKind, proofFor } from '../../../core/protocol/member-proof.ts
 import type { PeerPod } from '../../contract.ts';
 import { IPPROTO_TCP, synOf } from '../kernel/syn-probe.ts';
 import { boundAddress, sockaddr } from '../sockaddr.ts';
-import { SOCK_RAW, type Syscalls, SystemError } from '../syscalls.ts';
-
-/** Source ports start above Linux's default ephemeral range, so that they do not collide with a real connection. */
-const SOURCE_PORT_MIN = 61_000;
+import { SOCK_RAW, SOCK_STREAM, type Syscalls, SystemError } from '../syscalls.ts';
 
 /** A proof that cannot be sent counts as lost, because proofs are repeated anyway. */
 export function sendProof(calls: Syscalls, kind: ProofKind, pod: PeerPod): void {
   const to = parseAddress(pod.address);
   if (to === undefined) return;
   const family = isV4Mapped(to) ? 4 : 6;
-  let fd: number | undefined;
+  const opened: number[] = [];
+  const open = (type: number): number => {
+    const fd = calls.socket(family, type, IPPROTO_TCP);
+    opened.push(fd);
+    return fd;
+  };
   try {
     // The socket is not kept, because it would receive a copy of the pod's TCP segments.
-    fd = calls.socket(family, SOCK_RAW, IPPROTO_TCP);
+    const raw = open(SOCK_RAW);
     // Connecting makes the kernel choose the source address, which the checksum covers.
-    if (calls.connect(fd, sockaddr(to, 0)) < 0) return;
-    const from = boundAddress(calls, fd).address;
-    const sourcePort = randomInt(SOURCE_PORT_MIN, 2 ** 16);
+    if (calls.connect(raw, sockaddr(to, 0)) < 0) return;
+    const from = boundAddress(calls, raw).address;
+    // Let the kernel choose a free source port, so that the SYN cannot disturb a real connection.
+    const reserved = open(SOCK_STREAM);
+    calls.bind(reserved, sockaddr(from, 0));
+    const sourcePort = boundAddress(calls, reserved).port;
     const syn = { family, from, to, sourcePort, port: pod.port, sequence: randomInt(2 ** 32) } as const;
-    calls.send(fd, synOf(syn, proofFor(kind, pod)));
+    calls.send(raw, synOf(syn, proofFor(kind, pod)));
   } catch (error) {
     if (!(error instanceof SystemError)) throw error;
   } finally {
-    if (fd !== undefined) calls.close(fd);
+    for (const fd of opened) calls.close(fd);
   }
 }
