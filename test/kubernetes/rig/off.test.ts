@@ -292,6 +292,8 @@ t.test('off and on', { skip }, async (t) => {
       spec: { selector: { matchLabels: labels }, template },
     };
     await server.call('POST', '/apis/apps/v1/namespaces/default/daemonsets', daemonSet);
+    const spec = { nodeName: 'n1', containers: [{ name: 'app', image: 'app' }] };
+    await server.call('POST', '/api/v1/namespaces/default/pods', { metadata: { name: 'loki-2' }, spec });
     const runs = withKubelets(t);
     matches(t, await plugin(t, 'off'), { code: 1, output: /image is not recorded/ });
     t.strictSame(runs, []);
