@@ -336,6 +336,8 @@ t.test('the chart on an API server', { skip }, async (t) => {
     matches(t, log, /^FAILED {2}n2: .*cannot read \/run\/netns$/m);
     matches(t, log, /^kubectl ringfence off -n ringfence --release ringfence --image ringfence:\S+$/m);
     t.strictSame(runs, ['allow n2', 'allow n1']);
+    // The next test's kubelets would run the failed Job's pod again.
+    await server.call('DELETE', '/api/v1/namespaces/ringfence/pods?labelSelector=job-name&gracePeriodSeconds=0');
   });
 
   t.test('an uninstall cleans every node, and leaves nothing behind', async (t) => {
