@@ -58,7 +58,7 @@ async function turnOff(t: Test, cluster: Cluster, state: string): Promise<void> 
     const started = await untilStarted(cluster, DISTRIBUTORS);
     t.ok(Math.max(...started.map(({ startedMs }) => startedMs)) - startMs < OFF_WITHIN_MS, 'no pod waits');
     for (const ring of rig.FENCED_RINGS) t.equal((await statusOf(cluster, ring)).verdict, 'Off');
-    matches(t, (await rig.plugin(cluster, 'status')).output, /kubectl\s+ringfence\s+on/);
+    matches(t, (await rig.plugin(cluster, 'status')).output, /Ringfence\s+is\s+off/);
   });
   await rig.wholeScene(t, cluster, async () => {
     await rig.replaceMembersOfNode2(cluster);
