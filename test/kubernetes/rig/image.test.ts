@@ -178,7 +178,8 @@ t.test('the image', { skip }, async (t) => {
     matches(t, container.exec(...status), /tempo\.default/);
     const [, healthCheck = '[]'] = /^HEALTHCHECK .*\n +CMD (.*)$/m.exec(readFileSync('Dockerfile', 'utf8')) ?? [];
     t.doesNotThrow(() => container.exec(...JSON.parse(healthCheck)), 'the health check of the image');
-    const open = /`kubectl exec .* -- (.*) --ring NAME`/.exec(page)?.[1]?.split(' ') ?? [];
+    const runbook = readFileSync('docs/oncall/runbook.md', 'utf8');
+    const open = /^kubectl exec .* -- (.* --force) --ring NAME$/m.exec(runbook)?.[1]?.split(' ') ?? [];
     matches(t, container.exec(...open, '--ring', 'tempo.default'), /observe/);
 
     const isBare = () => lacks(t, a1.host.exec('nft', ['list', 'ruleset']), /ringfence/);
