@@ -59,6 +59,7 @@ async function turnOff(t: Test, cluster: Cluster, state: string): Promise<void> 
     t.ok(Math.max(...started.map(({ startedMs }) => startedMs)) - startMs < OFF_WITHIN_MS, 'no pod waits');
     for (const ring of rig.FENCED_RINGS) t.equal((await statusOf(cluster, ring)).verdict, 'Off');
     matches(t, (await rig.plugin(cluster, 'status')).output, /Ringfence\s+is\s+off/);
+    matches(t, (await rig.plugin(cluster, 'status', '--json')).output, /Ringfence\s+is\s+off/);
   });
   await rig.wholeScene(t, cluster, async () => {
     await rig.replaceMembersOfNode2(cluster);

@@ -52,9 +52,10 @@ export async function statusInGateway(flags: PluginFlags, args: readonly string[
   if (whyInactive !== undefined && !INACTIVE_CODES.includes(first.overview.verdict.code)) note(whyInactive);
   // The text report queries all nodes, but JSON output and a single fence's report come from one gateway.
   const isJson = args.some((arg) => /^(--json$|--output(=|$)|-o)/.test(arg));
-  const needsRing = isJson && (flags.ring ?? flags.fence) === undefined;
+  const hasRings = first.overview.verdict.code !== 'turned_off';
+  const needsRing = hasRings && isJson && (flags.ring ?? flags.fence) === undefined;
   const choice = needsRing ? { ring: requireOnlyRing(first.overview) } : flags;
-  const gateway = isJson || flags.fence !== undefined ? await gateways.findWith(choice, first) : first;
+  const gateway = hasRings && (isJson || flags.fence !== undefined) ? await gateways.findWith(choice, first) : first;
   gateways.noteSkipped(gateway);
   const reading = readLease(cluster, gateway.pod);
   const command = ['status', '--fleet', ...argsOf(choice), ...args];

@@ -84,14 +84,18 @@ function cleanUpAtExit({ cluster, installation, plugin }: Context, { run, scratc
 async function printRestarts(context: Context, waitEndsMs: number): Promise<void> {
   const { api, clock, cluster, installation, kubectl, log } = context;
   note('Looking for pods that need a restart');
-  const print = async (what: string, finding: Promise<readonly NamedPod[]>): Promise<void> => {
+  /** Resolves with whether there is no such pod. */
+  const print = async (what: string, finding: Promise<readonly NamedPod[]>): Promise<boolean> => {
     const pods = await finding.catch(({ message }: Error) => log(`Could not look for pods that ${what}: ${message}`));
-    if (pods === undefined || pods.length === 0) return;
+    if (pods === undefined || pods.length === 0) return pods !== undefined;
     log(`These pods ${what}, and need a restart:`);
     for (const command of deleteCommands(kubectl, pods)) log(command);
+    return false;
   };
-  await print('still wait for a gateway', findStillWaiting(api, clock, installation.namespace, waitEndsMs));
+  const waiting = findStillWaiting(api, clock, installation.namespace, waitEndsMs);
+  const isNoneWaiting = await print('still wait for a gateway', waiting);
   const forwarder = kubectlForwarder(cluster, clock);
   const options = { api, forwarder, clock, gateway: defaultSettings(), target: cluster, chart: '', onProgress() {} };
-  await print('are still cut off from their ring', findCutOffPods(options));
+  const isNoneCutOff = await print('are still cut off from their ring', findCutOffPods(options));
+  if (isNoneWaiting && isNoneCutOff) note('Found none.');
 }
