@@ -62,7 +62,7 @@ export interface LeaseOptions {
   readonly channel: HoldChannel;
   readonly settings: HoldSettings;
   readonly renewals: Renewals;
-  readonly proofs: Pick<ProofSchedule, 'step'>;
+  readonly proofs: Pick<ProofSchedule, 'step' | 'hasPods'>;
   now(): number;
   /**
    * Returns the wall clock time. The fence stores the time of its last renewal in the kernel for the next process to
@@ -101,6 +101,8 @@ export function keepLease(options: LeaseOptions): KeptLease {
   /** When this process last renewed the lease, or last reported a period without a lease. */
   let accountedMs: number | undefined;
   let hasLapsed = true;
+  /** Whether the rules have no flags from a previous process. */
+  let areRulesNew = false;
 
   /**
    * Sends a command to the nftables rules. The rules acknowledge it only if a fence has set their `greeted` flag, which
@@ -113,6 +115,7 @@ export function keepLease(options: LeaseOptions): KeptLease {
     // This process has not used these nftables rules before. Make `sync` resend the kernel fallback's flags and member
     // list.
     sync.forget();
+    areRulesNew = true;
     return channel.give(order, number);
   };
   const tick = () => {
@@ -135,8 +138,11 @@ export function keepLease(options: LeaseOptions): KeptLease {
         : giveGreeted(ORDER.renewAndNote, seconds);
     options.onRules(isTaken);
     if (!isTaken) return;
-    if (!rules().starting) sync.step(rules());
-    if (provesMembership(rules(), options.settings)) options.proofs.step(nowMs, sync.hasSent);
+    const isProving = options.proofs.hasPods() && provesMembership(rules(), options.settings);
+    // A new pod's fence learns its stage only from the app's first join, and the proofs must precede that join. So
+    // until then, new rules get the fence's placeholder, which is the ring's last known stage.
+    if (!rules().starting || (isProving && areRulesNew)) sync.step(rules());
+    if (isProving) options.proofs.step(nowMs, sync.hasSent);
     if (!isSteady && nowMs - (accountedMs ?? nowMs) < REPORT_EVERY_MS) return;
     if (hasLapsed) {
       const absence = readAbsence(channel, accountedMs, nowMs, aheadMs);

@@ -26,11 +26,8 @@ interface Entry {
 }
 
 /** Whether a fence asks the others' kernel fallback to pass its gossip. */
-export function provesMembership(
-  { policy, starting }: FenceRules,
-  { whenDown }: Pick<HoldSettings, 'whenDown'>,
-): boolean {
-  return !starting && policy.stage !== 'observe' && whenDown !== 'closed';
+export function provesMembership({ policy }: FenceRules, { whenDown }: Pick<HoldSettings, 'whenDown'>): boolean {
+  return policy.stage !== 'observe' && whenDown !== 'closed';
 }
 
 export class ProofSchedule {
@@ -47,6 +44,10 @@ export class ProofSchedule {
   /** The time before which `step` has nothing to do. */
   get dueMs(): number {
     return this.#dueMs;
+  }
+
+  hasPods(): boolean {
+    return this.#entries.length > 0;
   }
 
   setPods(pods: readonly PeerPod[]): void {

@@ -45,10 +45,10 @@ function setUp(settings = HOLD) {
     return true;
   };
   let tick = () => {};
-  const start = () =>
+  const start = (hasPeerPods = false) =>
     keepLease({
       settings,
-      proofs: { step() {} },
+      proofs: { step() {}, hasPods: () => hasPeerPods },
       onRules() {},
       isBlocked: () => world.isBlocked,
       channel: {
@@ -222,3 +222,16 @@ t.test('a fence that gossip cannot pass takes no lease, but still tells the kern
   t.equal(kernel.renewals, 2);
   t.strictSame(world.absences, [{ endMs: world.nowMs, ms: STEADY_MS + RENEW_EVERY_MS, passed: 0, dropped: 0 }]);
 });
+
+t.test(
+  "a gateway's starting fence tells only new rules its placeholder stage, for the sake of its proofs",
+  async (t) => {
+    for (const isGreeted of [false, true]) {
+      const { kernel, world, start, run } = setUp();
+      kernel.isGreeted = isGreeted;
+      world.rules = { ...world.rules, starting: true };
+      start(true);
+      t.strictSame(run(0), isGreeted ? [] : ALL);
+    }
+  },
+);
