@@ -675,8 +675,12 @@ spec:
                       type: integer
                 rollback:
                   type: object
-                  description: Set if Ringfence 0.4.0 would reject the ring's encrypted gossip. It then holds the last command, and status.manualStep only tells gateways of 0.4.0 to turn off filtering.
+                  description: Set if Ringfence 0.4.0 would reject the ring's encrypted gossip. While it is active, it holds the last command, and status.manualStep only tells gateways of 0.4.0 to turn off filtering.
+                  required:
+                    - isActive
                   properties:
+                    isActive:
+                      type: boolean
                     manualStep:
                       type: object
                       required:

@@ -156,12 +156,14 @@ function replacedState({ predecessor, pod }: StartFacts): Resumed | undefined {
 }
 
 /** Returns the fence's entry in the state file, unless the ring may have changed stage since the entry was stored. */
-function storedState({ name, label }: FenceConfig, { stateFile, pod }: StartFacts): Resumed | undefined {
+function storedState({ name, label }: FenceConfig, { stateFile, pod, reached }: StartFacts): Resumed | undefined {
   const stage = stateFile?.stageOf(name, label);
   if (stateFile === undefined || stage === undefined) return undefined;
   const stored = { stage, origin: 'state_file', manualStep: stateFile.manualStepOf(name, label) } as const;
   if (pod === undefined) return stored;
   if (!pod.foundRunning || pod.ranWithoutRules) return undefined;
+  // Ringfence may have been turned off and on while this gateway was down. The stored stage would cut the member off.
+  if (reached === 'observe' && areFarApart([reached, stage])) return undefined;
   // Earlier Ringfence releases do not fence a pod's additional gossip ports. Such a release may have run on this node
   // since the stage was stored, which would have left the ring on the additional port without fences. Either of these
   // signs suggests that it did:

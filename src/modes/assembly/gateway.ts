@@ -296,8 +296,10 @@ export class GatewayAssembly {
         });
       },
     });
+    // While Ringfence is off, the gateway removes its rules anyway. Retired, it would miss `kubectl ringfence on`.
+    const retireOnRequest = async () => (view.isOff() ? [] : retire());
     const admin = await node.startAdmin(
-      { ...state, gatewayNotReady, retire, report: coordination?.handleReportRequest },
+      { ...state, gatewayNotReady, retire: retireOnRequest, report: coordination?.handleReportRequest },
       { ...config.admin, writeToken: token },
     );
     for (const part of [token, reload, namespaces, windDown, cluster, coordination, gateway, releaser]) part?.start();

@@ -20,7 +20,7 @@ export class OwnRemovalWatch {
   readonly #namespaceName: string;
   readonly #namespace: Watch<Lifecycle>;
   readonly #pod: Watch<Lifecycle>;
-  /** Starts once the pod has named its owner. Kustomize can rename the DaemonSet without the gateway knowing. */
+  /** Watches the pod's owner. Kustomize can rename the DaemonSet without the gateway knowing. */
   #daemonSet: Watch<Lifecycle> | undefined;
   #owner: Lifecycle['owner'];
   #orphaningUid: string | undefined;
@@ -53,13 +53,18 @@ export class OwnRemovalWatch {
     return createWatch([collection], { ...this.#options, onChange: () => this.#update() });
   }
 
+  /** Another DaemonSet can adopt an orphaned pod. Only a list from after that shows whether it exists. */
+  #setOwner(owner: Lifecycle['owner']): void {
+    if (owner?.uid === this.#owner?.uid) return;
+    this.#owner = owner;
+    this.#daemonSet?.stop();
+    this.#daemonSet = owner && this.#watch(`/apis/apps/v1/namespaces/${this.#namespaceName}/daemonsets`, owner.name);
+    this.#daemonSet?.start();
+  }
+
   #update(): void {
     // A force-deleted pod runs on for a moment, so it keeps its last owner.
-    for (const { owner } of this.#pod.objects()) this.#owner = owner;
-    if (this.#owner !== undefined && this.#daemonSet === undefined) {
-      this.#daemonSet = this.#watch(`/apis/apps/v1/namespaces/${this.#namespaceName}/daemonsets`, this.#owner.name);
-      this.#daemonSet.start();
-    }
+    for (const { owner } of this.#pod.objects()) this.#setOwner(owner);
     // An orphaned pod also loses its owner, but the pod's watch may report that late.
     for (const { uid, isOrphaning } of this.#daemonSet?.objects() ?? []) if (isOrphaning) this.#orphaningUid = uid;
     this.#options.onChange();

@@ -9,17 +9,22 @@ import { highestOrder, orderAfter } from '../../control/adoption/manual-step.ts'
 import type { ReportedFence } from './messages.ts';
 import { type RingStatus, toFleetStepFields } from './status.ts';
 
-/** While no fence knows the answer, for example after a restart, the previous one stays. */
-export function needsRollbackCommand(fences: readonly ReportedFence[], before: RingStatus | undefined): boolean {
+/**
+ * Returns the value of `status.rollback`. While no fence knows whether it is needed, for example after a restart, the
+ * previous answer stays. An older CRD prunes the key, so the command is stored only once the key has been read back.
+ */
+export function rollbackOf(fences: readonly ReportedFence[], before: RingStatus | undefined): RingStatus['rollback'] {
   const answers = fences.flatMap(({ wouldLastReleaseReject }) => wouldLastReleaseReject ?? []);
-  return answers.length > 0 ? answers.includes(true) : before?.rollback !== undefined;
+  const isStored = before?.rollback !== undefined;
+  const isNeeded = answers.length > 0 ? answers.includes(true) : isStored;
+  return isNeeded ? { isActive: isStored } : undefined;
 }
 
 /** Returns the status in the form in which it is stored. `readStatus` reverses this. */
 export function withRollbackCommand(status: RingStatus): RingStatus {
   const { rollback, manualStep } = status;
-  if (rollback === undefined) return status;
+  if (!rollback?.isActive) return status;
   const isLowered = manualStep?.kind === 'down' && manualStep.stage === 'observe';
   const command = { kind: 'down', stage: 'observe', ...orderAfter(highestOrder([manualStep])) } as const;
-  return { ...status, ...toFleetStepFields(isLowered ? manualStep : command), rollback: { manualStep } };
+  return { ...status, ...toFleetStepFields(isLowered ? manualStep : command), rollback: { ...rollback, manualStep } };
 }

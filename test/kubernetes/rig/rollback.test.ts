@@ -104,6 +104,8 @@ t.test('a rollback to the last release', { skip }, async (t) => {
   };
   for (const release of ['tls', 'explicit', 'labelled', 'bare'])
     await until(`${release} is protected by address`, () => statusOf(release), /"verdict":"AddressOnly"/);
+  for (const release of ['tls', 'labelled'])
+    await until(`${release} is prepared for a rollback`, () => statusOf(release), /"isActive":true/);
 
   await gateway.process().kill('SIGTERM');
   await call('DELETE', '/api/v1/namespaces/ringfence/pods/gateway-1?gracePeriodSeconds=0');

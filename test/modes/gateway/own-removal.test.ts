@@ -53,3 +53,15 @@ t.test("another controller's DaemonSet is not looked for among Kubernetes' own",
   watch.start();
   t.equal(await isRemovedSoon(), false);
 });
+
+t.test('adoption by a DaemonSet that the old watch has not seen is no removal', async (t) => {
+  const { api, pod, watch, isRemovedSoon } = setUp(t);
+  watch.start();
+  await isRemovedSoon();
+  api.put('daemonsets', { metadata: { ...DAEMON_SET.metadata, deletionTimestamp: 'now', finalizers: ['orphan'] } });
+  api.delete('daemonsets', DAEMON_SET);
+  t.equal(await isRemovedSoon(), false);
+  api.hanging.add('daemonsets');
+  api.put('pods', { metadata: { ...pod.metadata, ownerReferences: [{ ...OWNER, uid: 'next', name: 'renamed' }] } });
+  t.equal(await isRemovedSoon(), false);
+});

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { needsRollbackCommand, withRollbackCommand } from '../../../src/modes/leader/rollback.ts';
+import { rollbackOf, withRollbackCommand } from '../../../src/modes/leader/rollback.ts';
 import { digestOf, type RingStatus, readStatus, toFleetStepFields } from '../../../src/modes/leader/status.ts';
 import { reportedFence } from './reports.ts';
 
@@ -13,7 +13,7 @@ t.test('the stored command lowers the ring, and this release reads the real one'
     [command('down', 'accept'), { sequence: 5, atMs: 901 }],
     [command('down', 'observe'), { sequence: 4, atMs: 900 }],
   ] as const) {
-    const status = { ...STATUS, ...toFleetStepFields(real), rollback: {} };
+    const status = { ...STATUS, ...toFleetStepFields(real), rollback: { isActive: true } };
     const written = JSON.parse(JSON.stringify(withRollbackCommand(status)));
     t.strictSame(written.manualStep, { kind: 'down', stage: 'observe', ...stored });
     t.equal(digestOf(readStatus(written)), digestOf(status));
@@ -23,13 +23,14 @@ t.test('the stored command lowers the ring, and this release reads the real one'
 
 t.test('one fence is enough, and the answer outlasts fences that do not know it yet', async (t) => {
   const needs = (answers: readonly (boolean | undefined)[], before: RingStatus) =>
-    needsRollbackCommand(
+    rollbackOf(
       answers.map((wouldLastReleaseReject) => reportedFence('10.0.0.1', { wouldLastReleaseReject })),
       before,
     );
-  const needed = { ...STATUS, rollback: {} };
-  t.equal(needs([false, true], STATUS), true);
-  t.equal(needs([undefined], needed), true);
-  t.equal(needs([undefined], STATUS), false);
-  t.equal(needs([undefined, false], needed), false);
+  const needed = { ...STATUS, rollback: { isActive: false } };
+  t.strictSame(needs([undefined], needed), { isActive: true });
+  t.equal(needs([undefined], STATUS), undefined);
+  t.equal(needs([undefined, false], needed), undefined);
+  const first = { ...STATUS, rollback: needs([false, true], STATUS) };
+  t.strictSame(withRollbackCommand(first), needed, 'no command is stored while a CRD may prune the key');
 });

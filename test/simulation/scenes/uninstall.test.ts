@@ -123,6 +123,25 @@ t.test('a gateway that was down cuts nobody off, and stays off when it returns',
   });
 });
 
+t.test('a gateway that has missed both off and on does not resume its stored stage', async (t) => {
+  const seen = await play('missed', ['agents'], async (world, ring) => {
+    await world.sleep(120 * SECOND_MS);
+    const down = world.gateway('2');
+    down.kill();
+    await world.sleep(2 * SECOND_MS);
+    turnOff(world);
+    await world.sleep(30 * SECOND_MS);
+    world.api.delete(SWITCH);
+    await world.sleep(30 * SECOND_MS);
+    await down.startContainer();
+    await world.sleep(500);
+    const first = stagesOf(ring);
+    await world.sleep(400 * SECOND_MS);
+    return { first, last: stagesOf(ring), losses: lossesOf(ring) };
+  });
+  t.strictSame(seen, { first: 'observe', last: 'enforce', losses: [] });
+});
+
 const REMOVALS: Readonly<Record<string, (world: World) => void>> = {
   'the DaemonSet': ({ api }) => api.delete(DAEMON_SET),
   'the DaemonSet in the foreground': ({ api }) =>

@@ -20,8 +20,8 @@ import { failureLines, removeInRounds, type StopOutcome } from './rounds.ts';
 
 /** Longer than the termination grace period of a gateway's pod. */
 const GATEWAYS_MAX_MS = 60_000;
-/** How long the first request is retried. Policies and RBAC permissions can take some seconds to apply to a new pod. */
-const FIRST_REQUEST_MAX_MS = 15_000;
+/** How long the hook waits to see the gateways terminate. Its own RBAC permissions can take some seconds to apply. */
+const DELETION_MAX_MS = 20_000;
 const POLL_MS = 500;
 
 export interface Hook {
@@ -36,15 +36,18 @@ export async function runHook(hook: Hook): Promise<number> {
   const { api, clock, installation, log } = hook;
   const removers = new Removers(api, clock, installation);
   try {
-    await awaitApiServer(hook);
+    if (await areGatewaysOrphaned(hook)) {
+      log('The gateways keep running, as after --cascade=orphan, so no nftables rules were removed.');
+      return EXIT.ok;
+    }
     const result = await removeInRounds(api, installation, removers, {
       stopFiltering: (gateways) => awaitExit(hook, gateways),
       awaitRemoval: async () => {},
     }).finally(() => removers.cleanUp());
-    // A later installation must not start off.
-    await api.send('DELETE', switchPathOf(installation), {}).catch(ignoreStatus(404));
     for (const line of failureLines(result)) log(line);
     if (result.failures.size > 0) return EXIT.failure;
+    // A later installation must not start off.
+    await api.send('DELETE', switchPathOf(installation), {}).catch(ignoreStatus(404));
     log('The nftables rules were removed on every node.');
   } catch (error) {
     log((error as Error).message);
@@ -56,13 +59,16 @@ export async function runHook(hook: Hook): Promise<number> {
   return EXIT.ok;
 }
 
-async function awaitApiServer({ api, clock, installation }: Hook): Promise<unknown> {
-  const endMs = clock.now() + FIRST_REQUEST_MAX_MS;
+async function areGatewaysOrphaned({ api, clock, installation }: Hook): Promise<boolean> {
+  const endMs = clock.now() + DELETION_MAX_MS;
   for (;;) {
+    const isLast = clock.now() > endMs;
     try {
-      return await listOwnGateways(api, installation);
+      const gateways = await listOwnGateways(api, installation);
+      if (gateways.length === 0 || gateways.some(({ leaving }) => leaving)) return false;
+      if (isLast) return true;
     } catch (error) {
-      if (clock.now() > endMs) throw error;
+      if (isLast) throw error;
     }
     await sleep(clock, POLL_MS);
   }

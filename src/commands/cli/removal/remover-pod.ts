@@ -15,10 +15,13 @@ export interface RemoverResult {
 /** The label whose value identifies one run of the command. */
 export const RUN_LABEL = 'ringfence.dev/removal';
 
+/** Both rounds do this, because a gateway that returns after the first must not resume its stored stages. */
+const DELETE_STORED_FILES = 'rm -f /var/lib/ringfence/state.json /var/lib/ringfence/state.json.pods';
+
 const SCRIPTS: Readonly<Record<RemovalRound, string>> = {
   // Rules that cannot be changed, as with an image of 0.4.0, must still stop filtering.
-  allow: 'ringfence gateway --allow-all || exec ringfence gateway --remove',
-  remove: 'rm -f /var/lib/ringfence/state.json /var/lib/ringfence/state.json.pods && exec ringfence gateway --remove',
+  allow: `${DELETE_STORED_FILES}; ringfence gateway --allow-all || exec ringfence gateway --remove`,
+  remove: `${DELETE_STORED_FILES} && exec ringfence gateway --remove`,
 };
 
 /** The kubelet's reasons for a container that will not start without help. */

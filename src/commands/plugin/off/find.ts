@@ -20,7 +20,7 @@ import { pluginError } from '../messages.ts';
 const USUAL: InstallationName = { namespace: 'ringfence', release: 'ringfence' };
 
 export interface FoundInstallation extends RemovalTarget {
-  readonly hasDaemonSet: boolean;
+  readonly hasGateways: boolean;
   /** False if only the flags and the defaults name it. */
   readonly hasTraces: boolean;
 }
@@ -35,10 +35,8 @@ export async function findRemains(api: ClusterApi, filter: GatewayFilter): Promi
   const read = (object: unknown) => nameOf(object, assumed.release);
 
   const recorded = await list(INSTALLATIONS);
-  let names: readonly InstallationName[] = [
-    ...recorded,
-    ...(await listAllGateways(api)).map(installationNameOf).filter(matches),
-  ];
+  const gateways = (await listAllGateways(api)).filter((pod) => matches(installationNameOf(pod)));
+  let names: readonly InstallationName[] = [...recorded, ...gateways.map(installationNameOf)];
   // A tenant can create these two, so they count only if nothing else is left.
   if (names.length === 0)
     names = await list({
@@ -67,7 +65,8 @@ export async function findRemains(api: ClusterApi, filter: GatewayFilter): Promi
     netnsDir: source?.netnsDir,
     pullSecrets: source?.pullSecrets,
     serviceAccount: template.serviceAccount,
-    hasDaemonSet: daemonSet !== undefined,
+    // The DaemonSet may have another name, or may have orphaned its pods.
+    hasGateways: daemonSet !== undefined || gateways.some(({ leaving }) => !leaving),
     hasTraces: names.length > 0,
   };
 }

@@ -66,12 +66,12 @@ export async function turnOff(context: SwitchContext, removers: Removers, script
 
 /** Resolves with a sentence about what the user can do once Ringfence is off. */
 async function createSwitch({ api, installation, kubectl, plugin }: SwitchContext): Promise<string> {
-  const { namespace, hasDaemonSet } = installation;
+  const { namespace, hasGateways } = installation;
   const existing = await getObject(api, `/api/v1/namespaces/${namespace}`);
   if (fieldsOf(fieldsOf(existing)['status'])['phase'] === 'Terminating') return 'Its namespace is being deleted.';
   if (existing === undefined) await createNamespace(api, namespace).catch(ignoreStatus(409));
   await api.send('POST', servicesPathOf(installation), offServiceOf(installation)).catch(ignoreStatus(409));
-  if (hasDaemonSet) return `To undo that, run: ${plugin} on`;
+  if (hasGateways) return `To undo that, run: ${plugin} on`;
   const finish = existing === undefined ? `${kubectl} delete namespace ${namespace}` : `${plugin} on`;
   return `The gateways are deleted, and a new installation would start off. To finish the removal, run: ${finish}`;
 }
@@ -79,7 +79,7 @@ async function createSwitch({ api, installation, kubectl, plugin }: SwitchContex
 /** Resolves with the exit code. Rejects with an ApiError. */
 export async function turnOn({ api, installation, kubectl, plugin, log }: SwitchContext): Promise<number> {
   const wasOff = (await api.send('DELETE', switchPathOf(installation), {}).catch(ignoreStatus(404))) !== undefined;
-  if (!installation.hasDaemonSet) {
+  if (!installation.hasGateways) {
     log(
       `Ringfence is ${wasOff ? 'no longer' : 'not'} off, but it has no gateways. Nothing protects the rings until you install it.`,
     );
