@@ -17,7 +17,7 @@ const STATES: Readonly<Record<string, (cluster: Cluster) => Promise<void>>> = {
   async healthy() {},
   'crash-looping': (cluster) => rig.crashLoopGateways(cluster),
   async unschedulable(cluster) {
-    const requests = `--requests=cpu=${await millicoresOf(cluster)}m`;
+    const requests = `--requests=cpu=${2 * (await millicoresOf(cluster))}m`;
     await rig.inRingfence(cluster, 'set', 'resources', 'ds/ringfence', '-c', 'gateway', requests);
     await cluster.run('kubectl', 'delete', 'pods', ...gateways.GATEWAY_PODS);
     await fillNode1(cluster);
