@@ -127,7 +127,7 @@ t.test('a sidecar that is closed while it is down has died', { skip }, async (t)
   await verdictOf(t, other, false);
 });
 
-t.test('a pod starts while the gateway of all other members is away', { skip }, async (t) => {
+t.test('a pod that starts while the gateway of all other members is down is not cut off', { skip }, async (t) => {
   const { lab, dist, hosts } = stand(t, 'cut-new');
   const [a, b] = hosts;
   const [away, running] = (await Promise.all(
@@ -144,8 +144,7 @@ t.test('a pod starts while the gateway of all other members is away', { skip }, 
   await Promise.all([away.setPods(pods), running.setPods(pods)]);
   await running.process().waitFor(/guards default\/b/);
   const ring = [first, await startAgent(lab, b, 'ipv4', { retry_join: [a.ipv4], retry_interval: '3s' })];
-  matches(t, await verdictOf(t, running), RegExp(`between default/b and the ring. The fence at ${a.ipv4} is down`));
-  away.start();
-  await Promise.all(ring.map((agent) => agent.waitForMembers(allAlive(ring))));
+  const meeting = Promise.all(ring.map((agent) => agent.waitForMembers(allAlive(ring))));
+  await t.resolves(meeting, 'the members meet without that gateway');
   await verdictOf(t, running, false);
 });

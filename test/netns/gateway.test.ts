@@ -74,7 +74,7 @@ t.test('two rings on a node', { skip }, async (t) => {
 
   await t.test('--remove takes away the rules of a gateway that is gone', async (t) => {
     await gateway.process().kill('SIGTERM');
-    await gateway.process().waitFor(/leaving the nftables rules in the pods.*ringfence gateway --remove/);
+    await gateway.process().waitFor(/leaving the nftables rules in the pods.*kubectl ringfence off/);
     matches(t, await gateway.removeRules(), { ok: true, output: /from 3 of 3 network namespaces/ });
     t.equal(a1.host.exec('nft', ['list', 'ruleset']), '');
     await b1.gets(/^udp /, () => a1.udp(b1.host.ipv4, 100));
