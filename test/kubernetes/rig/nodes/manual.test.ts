@@ -278,7 +278,11 @@ async function changeVersion(
   version: gateways.Version,
   act: () => Promise<unknown>,
 ): Promise<void> {
-  const [stored, objectsBefore] = [storedState(cluster), await storedObjects(cluster)];
+  const pods = await rings.memberPods(cluster);
+  await waitUntil('the newest fence has stored its members', async () =>
+    storedState(cluster, pods).flatMap(({ name, addresses }) => (addresses.length === 0 ? name : [])),
+  );
+  const [stored, objectsBefore] = [storedState(cluster, pods), await storedObjects(cluster)];
   t.equal(stored.length, SMALLER * rings.FENCED.length, 'the state of every fence is stored');
   const senders = (await rings.memberPods(cluster)).filter(({ name }) => name.startsWith('serf-'));
   const events: string[] = [];
@@ -327,7 +331,7 @@ async function changeVersion(
     JSON.stringify(line).includes('pod cache file'),
   );
   t.strictSame(aboutPodFile, [], 'no gateway found anything wrong with the pod file');
-  const now = storedState(cluster);
+  const now = storedState(cluster, pods);
   const kept = (name: string) => now.find((fence) => fence.name === name)?.addresses ?? [];
   const peers = new Set((await rings.memberPods(cluster)).map(({ address }) => address));
   for (const { name, addresses } of stored) {
@@ -357,13 +361,21 @@ async function storedObjects(cluster: Cluster): Promise<readonly unknown[]> {
 
 const stateFolder = (cluster: Cluster, node: Pod['node']): string => join(cluster.folder(node, 'lib'), 'ringfence');
 
-/** The fences in the state files of all nodes, with the addresses that each remembers. */
-function storedState(cluster: Cluster): readonly { name: string; addresses: readonly string[] }[] {
+/**
+ * The fences of `pods` in the state files of their nodes, with the addresses that each remembers. A replaced pod may
+ * have moved, and its former node keeps the old entry.
+ */
+function storedState(
+  cluster: Cluster,
+  pods: readonly Pod[],
+): readonly { name: string; addresses: readonly string[] }[] {
   return NODES.flatMap((node) => {
     const { fences } = JSON.parse(readFileSync(join(stateFolder(cluster, node), 'state.json'), 'utf8')) as {
       fences: Record<string, { ring?: { addresses: { address: string }[] } }>;
     };
-    return Object.entries(fences).map(([name, { ring }]) => ({
+    const here = pods.filter((pod) => pod.node === node).map(({ name }) => `${rings.NAMESPACE}/${name}`);
+    const current = Object.entries(fences).filter(([name]) => here.includes(name));
+    return current.map(([name, { ring }]) => ({
       name,
       addresses: ring?.addresses.map(({ address }) => address) ?? [],
     }));
