@@ -185,7 +185,7 @@ sleep 1; echo o >/proc/sysrq-trigger; sleep 60
 
 /** Copies the build and koffi, and bundles the tests, because compiling TypeScript in the machine would take minutes. */
 function addCheckout(target: string, architecture: Architecture, runs: readonly TestRun[]): void {
-  for (const path of ['dist', 'package.json', 'node_modules/koffi']) {
+  for (const path of ['dist', 'package.json', 'Dockerfile', 'node_modules/koffi']) {
     cpSync(join(CHECKOUT, path), join(target, path), { recursive: true });
   }
   const koffi = `@koromix/koffi-linux-${ARCHITECTURES[architecture].cpu}`;
