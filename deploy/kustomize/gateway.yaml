@@ -437,6 +437,14 @@ spec:
                       - accept
                       - label
                       - enforce
+                otherStage:
+                  type: string
+                  description: The highest stage of the ring's sidecars and hosts, if it has any.
+                  enum:
+                    - observe
+                    - accept
+                    - label
+                    - enforce
                 goal:
                   type: string
                   description: The target stage.

@@ -7,7 +7,7 @@ import { enforcePolicies } from '../kubernetes/rig/nodes/network-policies.ts';
 import { ringName, statusOf, waitFor } from '../kubernetes/rig/nodes/ring-objects.ts';
 import { FENCED, memberPods, prepareRings, type Ring } from '../kubernetes/rig/nodes/rings.ts';
 import { scene, startRings } from '../kubernetes/rig/nodes/scene.ts';
-import { crashLoopGateways } from '../kubernetes/rig/nodes/ways-out.ts';
+import { blockApiServer, crashLoopGateways, unblockApiServer } from '../kubernetes/rig/nodes/ways-out.ts';
 import { requireNodes } from '../lab/tools.ts';
 
 const skip = requireNodes();
@@ -102,7 +102,7 @@ async function updateWithoutApiServer(t: Test, { cluster }: Setup): Promise<void
   await gateways.untilReplaced(cluster);
   await gateways.reachStage(cluster, 'enforce');
   await sleep(WATCH_MS);
-  await cluster.run('nft', 'delete', 'table', 'ip', 'outage');
+  await unblockApiServer(cluster);
   for (const ring of FENCED)
     await untilMatches('the ring is healthy', /healthy and protected/, () =>
       plugin(cluster, 'status', '--ring', ringName(ring)),
@@ -168,16 +168,6 @@ async function forceEnforce(cluster: Cluster): Promise<void> {
       await gateways.ringfence(cluster, 'stage', stage, '--fleet', '--force', '--ring', ringName(ring));
   }
   await gateways.reachStage(cluster, 'enforce');
-}
-
-/** Resets the connections of all pods to the API server, except those from `spared` addresses. The kubelets keep theirs. */
-async function blockApiServer(cluster: Cluster, spared: readonly string[] = []): Promise<void> {
-  const rules = [
-    ...spared.map((address) => `ip saddr ${address} accept`),
-    'ip saddr 10.77.1.0-10.77.2.255 tcp dport 6443 reject with tcp reset',
-  ];
-  const table = `table ip outage {\nchain input {\ntype filter hook input priority 0\n${rules.join('\n')}\n}\n}\n`;
-  await cluster.run('sh', '-c', 'printf %s "$0" | nft -f -', `table ip outage\ndelete table ip outage\n${table}`);
 }
 
 const gatewayLogs = (cluster: Cluster) => cluster.run('kubectl', 'logs', ...gateways.GATEWAY_PODS, '--tail=-1');

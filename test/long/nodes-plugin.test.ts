@@ -205,7 +205,7 @@ async function isolateGateways(t: Test, cluster: Cluster, user: User): Promise<v
     const { code, stdout } = await user.run('stage', 'observe', '--force', ...ring);
     t.equal(code, 0);
     t.equal(stdout.match(/enforce -> observe/g)?.length, SIZE, 'every fence is lowered');
-    matches(t, stdout, /Through kubectl exec:/);
+    matches(t, stdout, /through kubectl exec/);
   } finally {
     await nft('delete table inet cut');
   }

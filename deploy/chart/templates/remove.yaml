@@ -33,20 +33,13 @@ spec:
       containers:
         - name: uninstall
           {{- include "ringfence.container" . | nindent 10 }}
-          command: [sh, -c]
-          args:
-            - |
-              ringfence uninstall-hook && exit
-              echo "The gateways are deleted, but some nftables rules may be left. To remove them, run:"
-              echo "kubectl ringfence off -n $NAMESPACE --release $NAME --image $IMAGE"
-              exit 1
+          args: [uninstall-hook]
           env:
             - { name: NAMESPACE, value: {{ .Release.Namespace | quote }} }
             - { name: NAME, value: {{ include "ringfence.name" . | quote }} }
             - { name: IMAGE, value: {{ include "ringfence.image" . | quote }} }
             - { name: NETNS_DIR, value: {{ include "ringfence.netns-host-path" . | quote }} }
             - { name: PULL_SECRETS, value: "{{ range .Values.imagePullSecrets }}{{ .name }} {{ end }}" }
-            - { name: SERVICE_ACCOUNT, value: {{ quote $name }} }
           securityContext: {{- include "ringfence.no-rights" . | nindent 12 }}
 ---
 apiVersion: v1

@@ -150,7 +150,7 @@ function createProgram(finish: Finish): Command {
     .command('uninstall-hook')
     .description("clean up after helm uninstall; the chart's hook sets the environment")
     .allowExcessArguments()
-    .action(async (_, { args }: Command) => finish((await import('./removal/command.ts')).uninstallHook(args[0])));
+    .action(async (_, { args }: Command) => finish((await import('./removal/hook.ts')).uninstallHook(args)));
   addWebhookCommand(program, finish);
   addOnline(program, finish);
   addOutputFlags(program);

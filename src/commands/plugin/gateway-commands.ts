@@ -13,7 +13,8 @@ import type { Choice } from '../cli/client/overview.ts';
 import { offAdvice } from '../cli/stage/reasons.ts';
 import { STATUS_EXIT } from '../cli/status/exit-code.ts';
 import { type Cluster, describeCluster, resolveCluster } from './context.ts';
-import { FilteringSwitch } from './emergency/turn-off.ts';
+import { lowerRing } from './emergency/lower-ring.ts';
+import { printResult } from './emergency/result.ts';
 import { type ExecMode, execRingfence } from './exec.ts';
 import { describeGateway, Gateways } from './gateways.ts';
 import { explainOff, explainRetired } from './inactive.ts';
@@ -101,8 +102,8 @@ export function rejoinInGateway(flags: PluginFlags, args: readonly string[]): Pr
 
 async function emergency(flags: PluginFlags, args: readonly string[]): Promise<number> {
   const wayOut = offAdvice(pluginCommand(flags));
-  const code = await change(flags, args, INCOMPLETE, ({ cluster, pods, first }, ring) =>
-    new FilteringSwitch(cluster, ring).turnOff(pods, first.pod),
+  const code = await change(flags, args, INCOMPLETE, async ({ cluster, pods, first }, ring) =>
+    printResult(await lowerRing(cluster, ring, pods, first.pod)),
   ).catch((error: unknown) => {
     throw withAdvice(error, wayOut);
   });

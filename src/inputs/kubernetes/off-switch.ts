@@ -23,6 +23,10 @@ export function servicesPathOf({ namespace }: InstallationName): string {
   return `/api/v1/namespaces/${encodeURIComponent(namespace)}/services`;
 }
 
+export function switchPathOf(installation: InstallationName): string {
+  return `${servicesPathOf(installation)}/${offServiceNameOf(installation.release)}`;
+}
+
 /**
  * Returns the Service's manifest. It lacks the label `app.kubernetes.io/instance`, because Argo CD would prune an
  * object that has it. It needs a cluster IP, because a headless Service without endpoints has no DNS record.

@@ -163,6 +163,11 @@ function isMarkedUnready(spec: unknown, conditions: unknown): boolean {
   return !hasGates && isTrue(conditions, 'ContainersReady') && !isTrue(conditions, 'Ready');
 }
 
+/** The node that a DaemonSet's pod runs on, or waits for. */
+export function nodeNameOf({ node, unschedulable, name }: Pod): string {
+  return node ?? unschedulable?.node ?? `the node of ${name}`;
+}
+
 /** Until a DaemonSet pod is scheduled, its node appears only in its node affinity. */
 function readUnschedulable(affinity: unknown, conditions: unknown): Pod['unschedulable'] {
   const refusal = listOf(conditions)

@@ -5,7 +5,7 @@
  * gateways cannot rely on a leader now, but the API server tells all of them at nearly the same moment. So each follows
  * the same schedule by its own clock: one stage down per STEP_MS, a pause at `observe`, and then no fences.
  */
-import { type Clock, every } from '../../base/process/clock.ts';
+import { type Clock, every, sleep } from '../../base/process/clock.ts';
 import { nearestPossible } from '../../control/adoption/stage-guard.ts';
 import type { Fence } from '../../control/fence/fence.ts';
 import type { Log } from '../../control/telemetry/log/log.ts';
@@ -29,10 +29,9 @@ export const RECREATED_WITHIN_MS = 3_000;
 /** How much later than the pod's termination the watches may report its cause. */
 const CAUSE_WITHIN_MS = 500;
 
-const STARTED: Readonly<Record<OffReason, string>> = {
-  Off: 'Ringfence was turned off: lowering all fences to observe, and then removing them',
-  Uninstalled:
-    "the gateways' DaemonSet or namespace was deleted: lowering all fences to observe, and then removing them",
+const CAUSES: Readonly<Record<OffReason, string>> = {
+  Off: 'Ringfence was turned off',
+  Uninstalled: "the gateways' DaemonSet or namespace was deleted",
 };
 
 export interface WindDownOptions {
@@ -89,9 +88,9 @@ export class WindDown {
 
   /** Resolves once the process may exit. If the pod is terminating because of an uninstall, that is after it. */
   async stop(): Promise<void> {
-    const sleep = (ms: number) => new Promise<void>((resolve) => this.#options.clock.after(ms, resolve));
-    await sleep(CAUSE_WITHIN_MS);
-    while (this.#removedMs !== undefined && this.#retirement === undefined) await sleep(TICK_MS);
+    const { clock } = this.#options;
+    await sleep(clock, CAUSE_WITHIN_MS);
+    while (this.#removedMs !== undefined && this.#retirement === undefined) await sleep(clock, TICK_MS);
     this.#cancel();
     this.#offSwitch.stop();
     this.#removal.stop();
@@ -105,7 +104,7 @@ export class WindDown {
     const reason = this.#currentReason(nowMs);
     if (reason !== this.#run?.reason) {
       if (reason === undefined) log.info({}, 'Ringfence is on again: the rings advance to their target stages');
-      else log.warn({}, STARTED[reason]);
+      else log.warn({}, `${CAUSES[reason]}: lowering all fences to observe, and then removing them`);
       this.#run = reason && { reason, startMs: nowMs };
     }
     if (this.#run === undefined) {

@@ -19,7 +19,7 @@ import { freePort } from '../cli/fence-process.ts';
 import { type MockGateway, mockCluster, podAddress, WRITE_TOKEN } from './mock-cluster.ts';
 
 const RING = 'traces;$(x)';
-const DONE = `Filtering is off in ring ${RING} on all nodes.\n`;
+const DONE = `Filtering is off in ring ${RING} on all of its nodes.\n`;
 
 interface Gateway extends MockGateway {
   readonly hasNoFence?: boolean;
@@ -112,7 +112,7 @@ t.test('gateways that are cut off from each other', async (t) => {
   t.equal(stages(), 'enforce enforce enforce', 'none of these changes a stage');
 
   const result = await turnOff('--fleet', '--node', 'node-a');
-  matches(t, result, { code: 0, stdout: /^ {2}prod\/c-0 \(node-c\): enforce -> observe$/m });
+  matches(t, result, { code: 0, stdout: /^prod\/c-0 \(node-c, through kubectl exec\): enforce -> observe$/m });
   lacks(t, result.stderr, 'FAILED');
   lacks(t, result.stdout, 'no response');
   t.equal(stages(), 'observe observe observe');
@@ -132,7 +132,7 @@ t.test('a gateway that the first one has not heard of', async (t) => {
   const { turnOff, stages } = await prepare(t, [{ name: 'a' }, { name: 'b' }], { isUninformed: true });
   matches(t, await turnOff(), {
     code: 0,
-    stdout: /Through kubectl exec:\n(.*\n)? {2}prod\/b-0 \(node-b\): enforce ->/,
+    stdout: /^prod\/b-0 \(node-b, through kubectl exec\): enforce ->/m,
   });
   t.equal(stages(), 'observe observe');
 });
@@ -141,8 +141,15 @@ t.test('a member without a gateway is reported, also if the first gateway lacks 
   const gateways = [{ name: 'a', hasNoFence: true, isIsolated: true }, { name: 'b' }];
   const { turnOff, stages } = await prepare(t, gateways, { hasSidecar: true });
   const result = await turnOff();
-  matches(t, result, { code: 1, stderr: /\nFAILED {2}member sidecar-0 198\.51\.100\.100: .*\nAll gateways have/ });
+  matches(t, result, { code: 1, stderr: /\nFAILED {2}member sidecar-0 198\.51\.100\.100: .*run the command there\n/ });
   t.equal(stages(), 'observe');
+});
+
+t.test('a gateway that fails is excused only if the whole ring has confirmed', async (t) => {
+  const { turnOff } = await prepare(t, [{ name: 'a' }, { name: 'dead', state: 'dead', hasNoFence: true }]);
+  const result = await turnOff();
+  matches(t, result, { code: 0, stderr: /^No pod of the ring runs on node-dead: .*container not found/m });
+  t.ok(result.stdout.endsWith(DONE));
 });
 
 t.test('the nodes that could not be changed come last', async (t) => {
@@ -157,15 +164,13 @@ t.test('the nodes that could not be changed come last', async (t) => {
   ]);
   const result = await turnOff();
   t.equal(result.code, 1);
-  matches(t, result.stderr.split('\n').slice(-10), [
+  matches(t, result.stderr.split('\n').slice(-8), [
     /^FAILED {2}member (dead|frozen)-0 /,
     /^FAILED {2}member (dead|frozen)-0 /,
     /^FAILED {2}node-dead: gateway gateway-dead: .*container not found/,
     /^FAILED {2}node-frozen: gateway gateway-frozen: (timed out|its admin API did not respond)/,
     'FAILED  node-pending: gateway gateway-pending: it is not running',
     /^FAILED {2}node-starting: gateway gateway-starting: it is not ready/,
-    /^For the state of these gateways, .* get pods -n ringfence -o wide$/,
-    'Could not change 4 nodes: node-dead, node-frozen, node-pending, node-starting',
     /run: kubectl ringfence off$/,
     '',
   ]);

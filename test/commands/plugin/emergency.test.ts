@@ -1,11 +1,10 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import t from 'tap';
 import {
-  areOtherNodesUninvolved,
-  failedNodes,
-  type GatewayOutcome,
-  stillMissed,
-} from '../../../src/commands/plugin/emergency/outcome.ts';
+  describeMissedMembers,
+  failedGateways,
+  type RingResult,
+} from '../../../src/commands/plugin/emergency/result.ts';
 import { LANE_MAX_MS, SWEEP_LANES, sweep } from '../../../src/commands/plugin/emergency/sweep.ts';
 import type { Pod } from '../../../src/inputs/kubernetes/pod.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
@@ -31,79 +30,41 @@ t.test('gateways that hang give up their lanes', async (t) => {
   await sweeping;
 });
 
+type Outcome = readonly object[] | 'silent';
+
+/** Each gateway was contacted directly, and has responded with these results of its fences. */
+function resultOf(outcomes: readonly (readonly [state: object, Outcome])[], fleet?: object): RingResult {
+  const changes = new Map();
+  const errors = new Map();
+  const gateways = outcomes.map(([state, fences]) => {
+    const pod = { name: 'g', node: 'n', ...state } as Pod;
+    if (fences === 'silent') errors.set(pod, 'timed out');
+    else changes.set(pod, { rings: fences.length > 0 ? [{ name: 'ring' }] : [], fences });
+    return pod;
+  });
+  return { ring: 'ring', gateways, reports: new Map(), changes, errors, fleet } as RingResult;
+}
+
 t.test('a node with two gateways', async (t) => {
-  const lowered: GatewayOutcome = { rings: [], fences: [{ fence: 'a', stage: 'observe' }] };
-  const refused: GatewayOutcome = { rings: [], fences: [{ fence: 'a', stage: 'enforce', error: 'busy' }] };
-  const empty: GatewayOutcome = { rings: [], fences: [] };
-  const silent: GatewayOutcome = { why: 'timed out' };
+  const lowered = [{ fence: 'a', stage: 'observe' }];
+  const refused = [{ fence: 'a', stage: 'enforce', error: 'busy' }];
   const [ready, starting, leaving] = [{ ready: true }, { ready: false }, { ready: true, leaving: true }];
-  for (const [name, gateways, isChanged] of [
-    [
-      'the new one is silent',
-      [
-        [ready, lowered],
-        [starting, silent],
-      ],
-      true,
-    ],
-    [
-      'the old one has stopped',
-      [
-        [leaving, silent],
-        [ready, lowered],
-      ],
-      true,
-    ],
-    [
-      'a ready one is silent',
-      [
-        [ready, silent],
-        [starting, lowered],
-      ],
-      false,
-    ],
-    [
-      'the new one refuses',
-      [
-        [ready, lowered],
-        [starting, refused],
-      ],
-      false,
-    ],
-    [
-      'the new one has no fences yet, and the old one is silent',
-      [
-        [leaving, silent],
-        [starting, empty],
-      ],
-      false,
-    ],
-  ] as const) {
-    const outcomes = new Map(gateways.map(([state, outcome]) => [{ name: 'g', node: 'n', ...state } as Pod, outcome]));
-    t.equal(failedNodes(outcomes).length === 0, isChanged, name);
-  }
+  const isChanged = (...outcomes: Parameters<typeof resultOf>[0]) => failedGateways(resultOf(outcomes)).size === 0;
+  t.ok(isChanged([ready, lowered], [starting, 'silent']), 'the new one is silent');
+  t.ok(isChanged([leaving, 'silent'], [ready, lowered]), 'the old one has stopped');
+  t.notOk(isChanged([ready, 'silent'], [starting, lowered]), 'a ready one is silent');
+  t.notOk(isChanged([ready, lowered], [starting, refused]), 'the new one refuses');
+  t.notOk(isChanged([leaving, 'silent'], [starting, []]), 'the new one has no fences yet, and the old one is silent');
 });
 
 t.test('a missed member counts as changed once a gateway reports its name or address', async (t) => {
-  const missed = ['a', undefined, 'c'].map((name, i) => ({ name, address: `10.0.0.${i + 1}`, text: 'x' }));
+  const confirmations = ['a', undefined, 'c'].map((name, i) => {
+    return { subject: 'member', isOk: false, name, address: `10.0.0.${i + 1}`, text: `${name}: timed out` };
+  });
   const fences = [
     { member: 'a', stage: 'observe' },
     { member: null, addresses: ['10.0.0.2'], stage: 'accept' },
     { member: 'c', stage: 'enforce' },
-  ] as const;
-  matches(t, stillMissed(missed, [{ rings: [], fences }]), [{ name: 'c' }]);
-});
-
-t.test('a node that has not confirmed is excused only by a complete result, and only if it has no fence', async (t) => {
-  const complete = { stdout: '', missed: [], isComplete: true };
-  const onOneNode = (...outcomes: GatewayOutcome[]) =>
-    new Map(outcomes.map((outcome) => [{ name: 'g', node: 'n', ready: true } as Pod, outcome]));
-  const silent = { why: 'timed out' };
-  t.equal(areOtherNodesUninvolved(complete, onOneNode(silent)), true);
-  t.equal(
-    areOtherNodesUninvolved(complete, onOneNode({ rings: [], fences: [{ stage: 'enforce', error: 'x' }] })),
-    false,
-  );
-  t.equal(areOtherNodesUninvolved(complete, onOneNode(silent, { rings: [], fences: [{ stage: 'observe' }] })), false);
-  t.equal(areOtherNodesUninvolved({ ...complete, isComplete: false }, onOneNode(silent)), false);
+  ];
+  matches(t, describeMissedMembers(resultOf([[{}, fences]], { confirmations })), [/^member c: timed out/]);
 });

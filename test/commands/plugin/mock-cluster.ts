@@ -52,9 +52,13 @@ export interface MockSettings {
   readonly hasRealCommand?: boolean;
 }
 
+type MockPod = ReturnType<typeof podOf>;
+
 export interface MockCluster {
   /** The variables with which a process uses the mock kubectl. */
   readonly env: Readonly<Record<string, string>>;
+  /** The gateway pods, as the API server lists them. */
+  readonly pods: readonly MockPod[];
   start(args: readonly string[], env?: Record<string, string>, stdin?: 'pipe'): Running;
   run(...args: readonly string[]): Promise<Finished>;
   /** The arguments of each kubectl call so far. */
@@ -97,6 +101,7 @@ export async function mockCluster(
   };
   return {
     env,
+    pods,
     start: (args, more, stdin) => start(args, { ...env, ...more }, PLUGIN, stdin),
     run: (...args) => start(args, env, PLUGIN).finished,
     calls: () =>
@@ -133,7 +138,7 @@ function portOf(server: Server): number {
   return (server.address() as AddressInfo).port;
 }
 
-function podOf(gateway: MockGateway, index: number, admin: Server): object {
+function podOf(gateway: MockGateway, index: number, admin: Server) {
   const { name, node = name, namespace = 'ringfence', release = 'ringfence', state, isIsolated } = gateway;
   const adminPort = state === 'frozen' ? portOf(admin) : (gateway.adminPort ?? portOf(admin));
   const securityContext = state === 'impostor' ? {} : { capabilities: { add: ['SYS_ADMIN'] } };

@@ -4,6 +4,7 @@ import { chownSync, existsSync, readdirSync, readFileSync, readlinkSync, statSyn
 import { join } from 'node:path';
 import t from 'tap';
 import { shippedPackages } from '../../../scripts/release/packages.ts';
+import type { RemovalTarget } from '../../../src/commands/cli/removal/installation.ts';
 import { type RemovalRound, removerContainer } from '../../../src/commands/cli/removal/remover-pod.ts';
 import { injectPod, type Patched } from '../../../src/modes/sidecar/inject.ts';
 import { PROBE_EVERY_MS } from '../../../src/proxy/transparent/kernel/port-watch-rules.ts';
@@ -187,8 +188,8 @@ t.test('the image', { skip }, async (t) => {
     t.equal(await container.exited(), 0, 'SIGTERM reaches the gateway, which shuts down cleanly');
     const all = `${first}${mount(a2)}touch ${netns}/left-over`;
     const remover = (round: RemovalRound) => {
-      const container = removerContainer(round, round, { namespace: 'ringfence', release: 'ringfence' });
-      return run(container as Container, state, all);
+      const container = removerContainer(round, round, {} as RemovalTarget);
+      return run(container as unknown as Container, state, all);
     };
     const allow = remover('allow');
     t.equal(await allow.exited(), 0, allow.lines().join('\n'));

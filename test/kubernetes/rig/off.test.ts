@@ -7,12 +7,9 @@ import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { SYSTEM_CLOCK } from '../../../src/base/process/clock.ts';
 import { Removers } from '../../../src/commands/cli/removal/removers.ts';
-import { findRemains } from '../../../src/commands/plugin/off/find.ts';
-import type { OffScripts } from '../../../src/commands/plugin/off/running-gateways.ts';
-import { turnOff } from '../../../src/commands/plugin/off/switch.ts';
+import { removeInRounds, type StopOutcome } from '../../../src/commands/cli/removal/rounds.ts';
 import { createApi } from '../../../src/inputs/kubernetes/api.ts';
 import { RING_KIND, ringsPath } from '../../../src/inputs/kubernetes/gossip-ring.ts';
-import { OFF_WITHIN_MS } from '../../../src/modes/gateway/wind-down.ts';
 import { copyDist } from '../../lab/dist.ts';
 import { NO_NODES, requireTools, TOOLS } from '../../lab/tools.ts';
 import { lacks, matches } from '../../matches.ts';
@@ -134,7 +131,7 @@ t.test('off and on', { skip }, async (t) => {
     matches(t, await plugin(t, 'status'), { code: 1, output: /Ringfence is off.* on$/m });
     const emergency = await plugin(t, 'stage', 'observe', '--force');
     matches(t, emergency, { code: 1, output: /run: kubectl ringfence off$/m });
-    matches(t, await plugin(t, 'on'), { code: 0, output: /Ringfence is on.*\nWARNING: No gateway is ready/ });
+    matches(t, await plugin(t, 'on'), { code: 0, output: /Ringfence is on.*\nWARNING: Not every gateway is ready/ });
     t.notOk(await exists(SWITCH));
   });
 
@@ -142,17 +139,20 @@ t.test('off and on', { skip }, async (t) => {
     const bindings = '/apis/rbac.authorization.k8s.io/v1/clusterrolebindings';
     const { metadata, ...binding } = await get(`${bindings}/ringfence`);
     await server.call('DELETE', `${bindings}/ringfence`);
-    const found = await findRemains(createApi(server.settings, SYSTEM_CLOCK), {});
-    matches(t, found, {
-      image: 'registry.example/ringfence:v1',
-      netnsDir: '/var/run/netns',
-      serviceAccount: 'ringfence',
+    const runs = withKubelets(t);
+    t.equal((await plugin(t, 'off')).code, 0);
+    matches(t, runs[0]?.pod.spec, {
+      containers: [{ image: 'registry.example/ringfence:v1' }],
+      volumes: [{ hostPath: { path: '/var/run/netns' } }, {}],
     });
     await server.call('POST', bindings, { ...binding, metadata: { ...metadata, resourceVersion: undefined } });
   });
 
   t.test('a missing permission is named', async (t) => {
-    matches(t, await plugin(t, 'off', '--as=dev'), { code: 1, output: /you lack the RBAC permission list on pods/ });
+    matches(t, await plugin(t, 'off', '--as=dev'), {
+      code: 1,
+      output: /cannot list resource "pods".* Ask for the RBAC permissions/,
+    });
   });
 
   t.test('an image that one node cannot pull postpones the removal everywhere', async (t) => {
@@ -219,37 +219,34 @@ t.test('off and on', { skip }, async (t) => {
     t.teardown(() => setGateways('False'));
     const api = createApi(server.settings, SYSTEM_CLOCK);
     const runs = withKubelets(t);
-    const offWith = async (retireUnlessOff: OffScripts['retireUnlessOff']) => {
-      const installation = await findRemains(api, {});
+    const removeAfter = async (outcome: StopOutcome) => {
+      const installation = {
+        namespace: 'ringfence',
+        release: 'ringfence',
+        image: 'a',
+        netnsDir: '/a',
+        pullSecrets: [],
+      };
       const lines: string[] = [];
-      const log = (line: string) => void lines.push(line);
-      const context = { api, clock: SYSTEM_CLOCK, installation, kubectl: 'kubectl', plugin: 'plugin', log };
-      const removers = new Removers(api, SYSTEM_CLOCK, installation);
+      const removal = { api, clock: SYSTEM_CLOCK, installation, log: (line: string) => void lines.push(line) };
       runs.length = 0;
-      const code = await turnOff(context, removers, { survey: async () => new Map(), retireUnlessOff });
-      return { code, output: lines.join('\n') };
+      const unreached = await removeInRounds(removal, new Removers(removal), async () => outcome);
+      return { unreached, output: lines.join('\n') };
     };
 
-    const startMs = performance.now();
-    const mixed = await offWith(async ({ node }) => (node === 'n1' ? 'off' : 'retired'));
-    matches(t, mixed, { code: 0, output: /Retired 1 gateway.*\n {2}kubectl delete pod -n ringfence ringfence-\w+\n/ });
+    matches(t, await removeAfter(new Map([['n1', undefined]])), { unreached: 0 });
     t.strictSame(roundsOf(t, runs), ['allow n2', 'remove n2'], 'a gateway that confirms needs no pod');
-    t.ok((runs[1]?.atMs ?? 0) - startMs > OFF_WITHIN_MS, 'the removal waits for that gateway');
 
-    const [crashing] = (await podsNamed('ringfence')).filter(({ spec }) => spec.nodeName === 'n1');
-    const crashed = await offWith(async ({ node }) => {
-      if (node === 'n1') await patchStatus(crashing, { conditions: [{ type: 'Ready', status: 'False' }] });
-      return 'off';
-    });
-    t.equal(crashed.code, 0);
-    t.strictSame(roundsOf(t, runs), ['allow n1', 'remove n1'], 'a gateway that crashes after it has confirmed');
-    await setGateways('True');
-
-    const silent = await offWith(({ node }) =>
-      node === 'n1' ? Promise.resolve('retired') : Promise.reject(new Error('hangs')),
-    );
-    matches(t, silent, { code: 1, output: /^FAILED {2}n2: its gateway is ready, but did not confirm: hangs/m });
+    matches(t, await removeAfter(new Map([['n2', 'it hangs']])), { unreached: 1, output: /^FAILED {2}n2: it hangs/m });
     t.strictSame(roundsOf(t, runs), ['allow n1', 'allow n2']);
+  });
+
+  t.test('sidecars that no gateway can lower are named', async (t) => {
+    withKubelets(t);
+    const status = { verdict: 'Isolated', ring: 'loki.default', otherStage: 'enforce' };
+    await server.call('PATCH', `${ringsPath('default')}/loki/status`, { status });
+    const output = /^FAILED {2}ring loki\.default: no gateway is ready\n.*ringfence stage observe --fleet --force$/m;
+    matches(t, await plugin(t, 'off'), { code: 1, output });
   });
 
   t.test('another installation keeps its rules until it is off too', async (t) => {
@@ -266,7 +263,7 @@ t.test('off and on', { skip }, async (t) => {
   t.test('a namespace that is terminating, and then gone', async (t) => {
     const runs = withKubelets(t);
     await server.call('DELETE', '/api/v1/namespaces/ringfence');
-    matches(t, await plugin(t, 'off'), { code: 0, output: /Its namespace is being deleted/ });
+    matches(t, await plugin(t, 'off'), { code: 0, output: /Its namespace was deleted/ });
     t.strictSame(roundsOf(t, runs), BOTH_ROUNDS);
 
     await server.call('DELETE', '/api/v1/namespaces/ringfence/pods?gracePeriodSeconds=0');
@@ -277,10 +274,11 @@ t.test('off and on', { skip }, async (t) => {
     lacks(t, output, /another cluster/);
 
     runs.length = 0;
-    matches(t, await plugin(t, 'off'), { code: 0, output: /run: kubectl delete namespace ringfence$/m });
+    matches(t, await plugin(t, 'off'), { code: 0, output: /Its namespace was deleted/ });
     t.strictSame(roundsOf(t, runs), BOTH_ROUNDS);
     t.equal(runs[0]?.pod.spec.containers[0].image, 'registry.example/ringfence:v1');
-    matches(t, await plugin(t, 'status'), { output: /no gateway exists. Ringfence is off/ });
+    t.notOk(await exists('/api/v1/namespaces/ringfence'), 'the namespace is not recreated');
+    matches(t, await plugin(t, 'status'), { output: /Ringfence was turned off, and its gateways are gone/ });
   });
 
   t.test("the image of a tenant's DaemonSet is never used", async (t) => {
@@ -295,7 +293,7 @@ t.test('off and on', { skip }, async (t) => {
     const spec = { nodeName: 'n1', containers: [{ name: 'app', image: 'app' }] };
     await server.call('POST', '/api/v1/namespaces/default/pods', { metadata: { name: 'loki-2' }, spec });
     const runs = withKubelets(t);
-    matches(t, await plugin(t, 'off'), { code: 1, output: /image is not recorded/ });
+    matches(t, await plugin(t, 'off'), { code: 1, output: /found no such installation/ });
     t.strictSame(runs, []);
   });
 });

@@ -414,6 +414,12 @@ t.test('the Reconciling condition says what the ring is waiting for', async (t) 
   );
 });
 
+t.test("the status has the highest stage of the ring's sidecars and hosts", async (t) => {
+  t.equal(statusOf([node('n1')]).otherStage, undefined);
+  const nodes = [node('n1', { otherStages: ['accept', 'enforce'] }), node('n2', { otherStages: ['label'] })];
+  t.equal(statusOf(nodes).otherStage, 'enforce');
+});
+
 t.test('objections are merged by their key, and those of an earlier release by their text', async (t) => {
   const next = (text: string, key?: string) => ({
     to: 'accept' as const,

@@ -1,22 +1,17 @@
 /**
- * The uninstall hook, which runs after Helm has deleted the gateways. It cleans up after gateways that were not
- * running, and clears the GossipRings.
+ * `ringfence uninstall-hook`, which the chart's templates/remove.yaml runs after Helm has deleted the gateways. It
+ * cleans up after gateways that were not running, and clears the GossipRings.
  */
 
-import { type Clock, sleep } from '../../../base/process/clock.ts';
-import { EXIT } from '../../../base/process/exit.ts';
+import { SYSTEM_CLOCK, sleep } from '../../../base/process/clock.ts';
+import { CliError, EXIT } from '../../../base/process/exit.ts';
+import { createApi, settingsInPod } from '../../../inputs/kubernetes/api.ts';
 import { RING_KIND, ringsPath } from '../../../inputs/kubernetes/gossip-ring.ts';
+import { switchPathOf } from '../../../inputs/kubernetes/off-switch.ts';
 import type { Pod } from '../../../inputs/kubernetes/pod.ts';
-import {
-  type ClusterApi,
-  ignoreStatus,
-  listOwnGateways,
-  listOwnRings,
-  type RemovalTarget,
-  switchPathOf,
-} from './installation.ts';
+import { ignoreStatus, listOwnGateways, listOwnRings, type RemovalContext } from './installation.ts';
 import { Removers } from './removers.ts';
-import { failureLines, removeInRounds, type StopOutcome } from './rounds.ts';
+import { removeInRounds, type StopOutcome } from './rounds.ts';
 
 /** Longer than the termination grace period of a gateway's pod. */
 const GATEWAYS_MAX_MS = 60_000;
@@ -24,74 +19,73 @@ const GATEWAYS_MAX_MS = 60_000;
 const DELETION_MAX_MS = 20_000;
 const POLL_MS = 500;
 
-export interface Hook {
-  readonly api: ClusterApi;
-  readonly clock: Clock;
-  readonly installation: RemovalTarget;
-  log(line: string): void;
+/** Resolves with the exit code. Rejects with a CliError outside this release's Job. Only older charts pass `args`. */
+export async function uninstallHook(args: readonly string[]): Promise<number> {
+  const { NAMESPACE: namespace, NAME: release, IMAGE: image, NETNS_DIR: netnsDir, PULL_SECRETS = '' } = process.env;
+  const settings = settingsInPod(process.env);
+  if (settings === undefined || namespace === undefined || release === undefined || args.length > 0) {
+    throw new CliError(EXIT.usage, [
+      'ringfence: only the Helm chart of the same version runs this command. Run kubectl ringfence off, and then helm uninstall with --no-hooks',
+    ]);
+  }
+  const pullSecrets = PULL_SECRETS.split(' ').filter((name) => name !== '');
+  const installation = { namespace, release, image, netnsDir, pullSecrets };
+  const log = (line: string) => void process.stdout.write(`${line}\n`);
+  // The clock's timers do not keep the process alive.
+  const keepAlive = setInterval(() => {}, 60_000);
+  const context = { api: createApi(settings, SYSTEM_CLOCK), clock: SYSTEM_CLOCK, installation, log };
+  const code = await cleanUp(context).catch(({ message }: Error) => log(message));
+  clearInterval(keepAlive);
+  if (code === EXIT.ok) return code;
+  log('The gateways are deleted, but some nftables rules may be left. To remove them, run:');
+  log(`kubectl ringfence off -n ${namespace} --release ${release} --image ${image}`);
+  return EXIT.failure;
 }
 
-/** Resolves with the exit code. Never rejects. */
-export async function runHook(hook: Hook): Promise<number> {
-  const { api, clock, installation, log } = hook;
-  const removers = new Removers(api, clock, installation);
-  try {
-    if (await areGatewaysOrphaned(hook)) {
-      log('The gateways keep running, as after --cascade=orphan, so no nftables rules were removed.');
-      return EXIT.ok;
-    }
-    const result = await removeInRounds(api, installation, removers, {
-      stopFiltering: (gateways) => awaitExit(hook, gateways),
-      awaitRemoval: async () => {},
-    }).finally(() => removers.cleanUp());
-    for (const line of failureLines(result)) log(line);
-    if (result.failures.size > 0) return EXIT.failure;
-    // A later installation must not start off.
-    await api.send('DELETE', switchPathOf(installation), {}).catch(ignoreStatus(404));
-    log('The nftables rules were removed on every node.');
-  } catch (error) {
-    log((error as Error).message);
-    return EXIT.failure;
+async function cleanUp(context: RemovalContext): Promise<number> {
+  const { api, installation, log } = context;
+  const areDeleted = (gateways: readonly Pod[]) => gateways.length === 0 || gateways.some(({ leaving }) => leaving);
+  if (!areDeleted(await pollGateways(context, DELETION_MAX_MS, areDeleted))) {
+    log('The gateways keep running, as after --cascade=orphan, so no nftables rules were removed.');
+    return EXIT.ok;
   }
-  await clearGossipRings(hook).catch(({ message }: Error) =>
+  const unreached = await removeInRounds(context, new Removers(context), (gateways) => awaitExit(context, gateways));
+  if (unreached > 0) return EXIT.failure;
+  // A later installation must not start off.
+  await api.send('DELETE', switchPathOf(installation), {}).catch(ignoreStatus(404));
+  log('The nftables rules were removed on every node.');
+  await clearGossipRings(context).catch(({ message }: Error) =>
     log(`Could not clear the GossipRings, so they keep their last status: ${message}`),
   );
   return EXIT.ok;
 }
 
-async function areGatewaysOrphaned({ api, clock, installation }: Hook): Promise<boolean> {
-  const endMs = clock.now() + DELETION_MAX_MS;
-  for (;;) {
-    const isLast = clock.now() > endMs;
-    try {
-      const gateways = await listOwnGateways(api, installation);
-      if (gateways.length === 0 || gateways.some(({ leaving }) => leaving)) return false;
-      if (isLast) return true;
-    } catch (error) {
-      if (isLast) throw error;
-    }
-    await sleep(clock, POLL_MS);
-  }
+/** Every node needs a remover, because a gateway that had lost the API server exits without removing its rules. */
+async function awaitExit(context: RemovalContext, gateways: readonly Pod[]): Promise<StopOutcome> {
+  const running = new Set(gateways.filter((pod) => pod.running).map(({ uid }) => uid));
+  const isLeft = ({ uid }: Pod) => running.has(uid);
+  const last = await pollGateways(context, GATEWAYS_MAX_MS, (pods) => !pods.some(isLeft));
+  return new Map(last.filter(isLeft).map(({ node = '' }) => [node, 'its gateway is still running']));
 }
 
-/** No gateway counts as confirmed, because one that had lost the API server exits without removing its rules. */
-async function awaitExit({ api, clock, installation }: Hook, gateways: readonly Pod[]): Promise<StopOutcome> {
-  const endMs = clock.now() + GATEWAYS_MAX_MS;
-  let left = gateways.filter(({ running }) => running);
-  while (left.length > 0 && clock.now() < endMs) {
-    await sleep(clock, POLL_MS);
-    const listed = new Set((await listOwnGateways(api, installation).catch(() => left)).map(({ uid }) => uid));
-    left = left.filter(({ uid }) => listed.has(uid));
+/** Resolves with the first list that satisfies `isDone`, or with the list after `maxMs`. */
+async function pollGateways(
+  context: RemovalContext,
+  maxMs: number,
+  isDone: (gateways: readonly Pod[]) => boolean,
+): Promise<readonly Pod[]> {
+  const { clock } = context;
+  for (const endMs = clock.now() + maxMs; clock.now() < endMs; await sleep(clock, POLL_MS)) {
+    const gateways = await listOwnGateways(context).catch(() => undefined);
+    if (gateways !== undefined && isDone(gateways)) return gateways;
   }
-  return {
-    confirmed: new Set(),
-    failures: new Map(left.map(({ node = '' }) => [node, 'its gateway is still running'])),
-  };
+  return listOwnGateways(context);
 }
 
 /** Deletes the GossipRings, whose status would go stale. If a user has set a spec, only the status is cleared. */
-async function clearGossipRings({ api, installation }: Hook): Promise<void> {
-  for (const { namespace, name, spec, version: resourceVersion } of await listOwnRings(api, installation)) {
+async function clearGossipRings(context: RemovalContext): Promise<void> {
+  const { api } = context;
+  for (const { namespace, name, spec, version: resourceVersion } of await listOwnRings(context)) {
     const path = `${ringsPath(namespace)}/${name}`;
     if (Object.keys(spec).length === 0) await api.send('DELETE', path, { preconditions: { resourceVersion } });
     else await api.send('PUT', `${path}/status`, { ...RING_KIND, metadata: { name, resourceVersion } });

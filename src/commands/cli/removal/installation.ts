@@ -1,65 +1,53 @@
 /** An installation whose nftables rules are to be removed, and what the cluster has left of it. */
 
+import type { Clock } from '../../../base/process/clock.ts';
 import { groups } from '../../../base/process/group-by.ts';
 import { parseJson } from '../../../base/process/json.ts';
-import {
-  ANSWER_MAX_MS,
-  BUFFERED_MAX_BYTES,
-  type PageReader,
-  type WritableApi,
-} from '../../../inputs/kubernetes/api.ts';
+import { ANSWER_MAX_MS, BUFFERED_MAX_BYTES } from '../../../inputs/kubernetes/api.ts';
 import { ApiError } from '../../../inputs/kubernetes/api-error.ts';
 import { fieldsOf } from '../../../inputs/kubernetes/fields.ts';
 import { listRingObjects, type RingObject } from '../../../inputs/kubernetes/gossip-ring.ts';
-import { type InstallationName, offServiceNameOf, servicesPathOf } from '../../../inputs/kubernetes/off-switch.ts';
+import { type InstallationName, switchPathOf } from '../../../inputs/kubernetes/off-switch.ts';
 import type { Pod } from '../../../inputs/kubernetes/pod.ts';
 import { listPods } from '../../../inputs/kubernetes/pod-watch.ts';
 import { RELEASE_LABEL } from '../../../modes/gateway/known-apps.ts';
 import { GATEWAY_PODS } from '../../../modes/gateway/other-gateways.ts';
+import type { ApiConnection } from '../../check/connection.ts';
+import type { RecordedInstallation } from '../../check/recorded-installation.ts';
 
-export type ClusterApi = WritableApi & PageReader;
+export type ClusterApi = ApiConnection['api'];
 
-export interface RemovalTarget extends InstallationName {
-  /** Runs with a gateway's privileges, so it must never come from an object that a tenant can write. */
-  readonly image?: string | undefined;
-  readonly netnsDir?: string | undefined;
-  readonly pullSecrets?: readonly string[] | undefined;
-  /** An account that may run privileged pods on OpenShift. */
-  readonly serviceAccount?: string | undefined;
+/** The image runs with a gateway's privileges, so it must never come from an object that a tenant can write. */
+export type RemovalTarget = Omit<RecordedInstallation, 'uid'>;
+
+export interface RemovalContext {
+  readonly api: ClusterApi;
+  readonly clock: Clock;
+  readonly installation: RemovalTarget;
+  log(line: string): void;
 }
 
-export function installationNameOf({ namespace, labels }: Pick<Pod, 'namespace' | 'labels'>): InstallationName {
-  return { namespace, release: labels[RELEASE_LABEL] ?? '' };
+/** Lists the installations that have gateway pods. Anyone can copy a gateway's labels, but not its privileges. */
+export async function listInstallations(api: ClusterApi): Promise<(InstallationName & { pods: readonly Pod[] })[]> {
+  const gateways = (await listPods(api, [GATEWAY_PODS], [])).filter((pod) => pod.isPrivileged && !pod.finished);
+  const nameOf = ({ namespace, labels }: Pod) => ({ namespace, release: labels[RELEASE_LABEL] ?? '' });
+  return groups(gateways, (pod) => switchPathOf(nameOf(pod))).map((pods) => ({ ...nameOf(pods[0]), pods }));
 }
 
-export function isSameInstallation(a: InstallationName, b: InstallationName): boolean {
-  return a.namespace === b.namespace && a.release === b.release;
+export async function listOthers({ api, installation }: RemovalContext): ReturnType<typeof listInstallations> {
+  return (await listInstallations(api)).filter((other) => switchPathOf(other) !== switchPathOf(installation));
 }
 
-/** Lists the gateway pods of all installations. Anyone can copy a gateway's labels, but not its privileges. */
-export async function listAllGateways(api: ClusterApi): Promise<readonly Pod[]> {
-  return (await listPods(api, [GATEWAY_PODS], [])).filter(({ isPrivileged, finished }) => isPrivileged && !finished);
-}
-
-export async function listOwnGateways(api: ClusterApi, installation: InstallationName): Promise<readonly Pod[]> {
+export async function listOwnGateways({ api, installation }: RemovalContext): Promise<readonly Pod[]> {
   const selector = `${GATEWAY_PODS},${RELEASE_LABEL}=${installation.release}`;
   return (await listPods(api, [selector], [installation.namespace])).filter(({ finished }) => !finished);
 }
 
-/** Groups the gateways that do not belong to `own` by their installation. */
-export function otherInstallations(
-  gateways: readonly Pod[],
-  own: InstallationName,
-): readonly (readonly [Pod, ...Pod[]])[] {
-  const others = gateways.filter((pod) => !isSameInstallation(installationNameOf(pod), own));
-  return groups(others, (pod) => switchPathOf(installationNameOf(pod)));
-}
-
 /** A status identifies its installation by the UID of a Lease, which may be gone. So this excludes others' rings. */
-export async function listOwnRings(api: ClusterApi, own: InstallationName): Promise<readonly RingObject[]> {
+export async function listOwnRings(context: RemovalContext): Promise<readonly RingObject[]> {
+  const { api, installation: own } = context;
   const otherUids = new Set<unknown>();
-  for (const [pod] of otherInstallations(await listAllGateways(api), own)) {
-    const { namespace, release } = installationNameOf(pod);
+  for (const { namespace, release } of await listOthers(context)) {
     const lease = await getObject(api, `/apis/coordination.k8s.io/v1/namespaces/${namespace}/leases/${release}`);
     otherUids.add(fieldsOf(fieldsOf(lease)['metadata'])['uid']);
   }
@@ -68,10 +56,6 @@ export async function listOwnRings(api: ClusterApi, own: InstallationName): Prom
     ({ status: { installation, release = own.release } }) =>
       installation !== undefined && !otherUids.has(installation) && release === own.release,
   );
-}
-
-export function switchPathOf(installation: InstallationName): string {
-  return `${servicesPathOf(installation)}/${offServiceNameOf(installation.release)}`;
 }
 
 /** Resolves with undefined if the object does not exist. */

@@ -2,9 +2,11 @@
 
 import { fieldsOf, listOf, textOf } from '../../../inputs/kubernetes/fields.ts';
 import { APP_NAME_LABEL } from '../../../modes/gateway/known-apps.ts';
+import { POD_SECURITY_LABEL } from '../../../modes/sidecar/obstacles.ts';
 import type { RemovalTarget } from './installation.ts';
 
 export type RemovalRound = 'allow' | 'remove';
+export type RemoverContainer = Readonly<Record<string, unknown>> & { readonly name: string };
 
 /** `why` is undefined if the container has succeeded. `isRejected` means that the kubelet did not admit the pod. */
 export interface RemoverResult {
@@ -28,7 +30,7 @@ const SCRIPTS: Readonly<Record<RemovalRound, string>> = {
 const STUCK = /Image|^CreateContainer/;
 
 /** Has a gateway's privileges and volume names, so that it can also run in a gateway's pod. */
-export function removerContainer(name: string, round: RemovalRound, { image }: RemovalTarget): object {
+export function removerContainer(name: string, round: RemovalRound, { image }: RemovalTarget): RemoverContainer {
   return {
     name,
     image,
@@ -56,27 +58,21 @@ export function removerContainer(name: string, round: RemovalRound, { image }: R
  * zeros, a LimitRange would add its defaults. Without the label `app.kubernetes.io/instance`, Argo CD ignores the pod.
  */
 export function removerPod(node: string, container: object, installation: RemovalTarget, run: string): object {
-  const { release, netnsDir = '/var/run/netns', pullSecrets = [], serviceAccount } = installation;
+  const { release, netnsDir = '/var/run/netns', pullSecrets } = installation;
   return {
     apiVersion: 'v1',
     kind: 'Pod',
     metadata: {
       generateName: `${release}-remover-`,
-      labels: {
-        [APP_NAME_LABEL]: 'ringfence-remover',
-        [RUN_LABEL]: run,
-        'sidecar.istio.io/inject': 'false',
-        'istio.io/dataplane-mode': 'none',
-        'kuma.io/sidecar-injection': 'disabled',
-      },
-      annotations: { 'linkerd.io/inject': 'disabled', 'consul.hashicorp.com/connect-inject': 'false' },
+      // Istio and Linkerd skip pods in the host's network, so they need no opt-out.
+      labels: { [APP_NAME_LABEL]: 'ringfence-remover', [RUN_LABEL]: run, 'kuma.io/sidecar-injection': 'disabled' },
+      annotations: { 'consul.hashicorp.com/connect-inject': 'false' },
     },
     spec: {
       nodeName: node,
       hostNetwork: true,
       restartPolicy: 'Never',
       tolerations: [{ operator: 'Exists' }],
-      serviceAccountName: serviceAccount,
       automountServiceAccountToken: false,
       enableServiceLinks: false,
       terminationGracePeriodSeconds: 0,
@@ -90,8 +86,21 @@ export function removerPod(node: string, container: object, installation: Remova
   };
 }
 
-/** Returns the result of the container `name` in a pod with this status, or undefined if it has none yet. */
-export function resultOf(status: unknown, name: string): RemoverResult | undefined {
+/** A namespace that allows privileged pods on every node. Its name is random, so no tenant can have prepared it. */
+export function scratchNamespace(run: string): { readonly metadata: { readonly name: string } } {
+  const policies = { [POD_SECURITY_LABEL]: 'privileged', 'security.openshift.io/scc.podSecurityLabelSync': 'false' };
+  const labels = { [RUN_LABEL]: run, ...policies };
+  const metadata = { name: `ringfence-removal-${run}`, labels, annotations: { 'openshift.io/node-selector': '' } };
+  return { metadata };
+}
+
+/** `result` is that of the container `name`, or undefined if it has none yet. */
+export function readRemover(pod: unknown, name: string): { uid: string; result: RemoverResult | undefined } {
+  const { metadata, status } = fieldsOf(pod);
+  return { uid: textOf(fieldsOf(metadata)['uid']), result: resultOf(status, name) };
+}
+
+function resultOf(status: unknown, name: string): RemoverResult | undefined {
   const { phase, reason, message, containerStatuses, ephemeralContainerStatuses } = fieldsOf(status);
   const containers = [...listOf(containerStatuses), ...listOf(ephemeralContainerStatuses)].map(fieldsOf);
   const { terminated, waiting } = fieldsOf(containers.find((one) => one['name'] === name)?.['state']);

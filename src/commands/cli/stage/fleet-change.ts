@@ -93,7 +93,6 @@ async function changeNewcomers(
   untilMs: number,
 ): Promise<Newcomers> {
   const answers = new Map<FleetMember, StageReply>();
-  if (fleet.hasOnlyGateways) return answers;
   // If the first process failed, the command reports that already.
   if (round.answers.has(fleet.admin) && rowsOf(round.answers.get(fleet.admin)).length === 0) return answers;
   const members = await listAgain(flags, fleet, round, untilMs);

@@ -65,8 +65,6 @@ export interface FleetRing extends ListingFence {
   readonly lastOrder: StepOrder | undefined;
   /** Undefined unless `admin` is a gateway. */
   readonly gateways: FleetGateways | undefined;
-  /** Set if the caller got all addresses from the API server, and leaves fences outside those gateways alone. */
-  readonly hasOnlyGateways?: true;
 }
 
 interface FleetGateways {

@@ -22,7 +22,7 @@ export function stageCalls(
 ): (admin: string) => AdminCall {
   const path = `/api/v1/stage?fleet=${atMs}&sequence=${sequence}`;
   return (admin) => {
-    const signs = admin !== flags.admin && !fleet.hasOnlyGateways;
+    const signs = admin !== flags.admin;
     return { admin, path, token: flags.token, signs, body: { label: fleet.label, ...body } };
   };
 }

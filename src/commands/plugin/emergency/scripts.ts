@@ -1,41 +1,32 @@
-/**
- * The scripts that the emergency command and `off` run in gateway pods. They also work with the admin API of 0.4.0, so
- * the gateways need not be as new as the plugin.
- */
+/** What the emergency command and `off` run in gateway pods. All of it also works with gateways of 0.4.0. */
 
 import * as z from 'zod';
 import { SYSTEM_CLOCK } from '../../../base/process/clock.ts';
-import { optionalBoolean, string, strings } from '../../../control/api/fields.ts';
+import { parseJson } from '../../../base/process/json.ts';
+import { type FleetChange, fleetChangeSchema } from '../../../control/api/fleet-change.ts';
 import { BRIEF_ADOPTION_PATH } from '../../../control/api/peer-fence.ts';
-import { isIntact, readResponse } from '../../../control/api/read.ts';
-import { type FenceResult, fenceResultSchema } from '../../../control/api/stage-change.ts';
+import type { FenceResult } from '../../../control/api/stage-change.ts';
 import type { Pod } from '../../../inputs/kubernetes/pod.ts';
 import { withDeadline } from '../../check/deadline.ts';
 import type { Target } from '../../check/target.ts';
 import { readFenceResults } from '../../cli/client/stage-results.ts';
 import { execArgs } from '../exec.ts';
-import { runKubectl } from '../kubectl.ts';
+import { collectKubectl, errorOf, runKubectl } from '../kubectl.ts';
 import { ADMIN_PORT } from '../probe.ts';
 import { PROBE_MAX_MS } from '../search.ts';
 
 /** A survey ends when no further gateway has responded for this long. */
-const SURVEY_SILENCE_MS = 1_000;
-
+export const SURVEY_SILENCE_MS = 1_000;
 /** How many gateways a survey queries at a time. This stays below the default limit on open files. */
 const SURVEY_LANES = 256;
-
 /** The timeout of a survey, including kubectl. The gateways that it would have covered are then contacted directly. */
 const SURVEY_MAX_MS = 5_000;
-
-/** A fence refuses while another stage change is in progress, so the request is repeated. */
+/** The timeout of the `--fleet` command, including kubectl. The command itself needs at most five seconds. */
+const FLEET_MAX_MS = 15_000;
 const RETRY = { attempts: 10, delayMs: 200 } as const;
 
-/** The scripts have their own timeout, because stopping kubectl does not stop a process in the pod. */
-const PRELUDE = `
-  const ring = process.argv[1];
-  const fail = (why) => { console.error(why); process.exit(1); };
-  const finish = (result) => process.stdout.write(JSON.stringify(result), () => process.exit(0));
-  setTimeout(fail, ${PROBE_MAX_MS}, 'its admin API did not respond');
+/** A fence refuses while another stage change is in progress, so `lower` retries. Loopback needs no write token. */
+const FUNCTIONS = `
   async function call(host, path, body) {
     const headers = { 'content-type': 'application/json' };
     const request = http.request({ host, port: ${ADMIN_PORT}, path, method: body ? 'POST' : 'GET', headers, agent: false });
@@ -44,134 +35,121 @@ const PRELUDE = `
     if (response.statusCode !== 200) throw new Error(answer.error);
     return answer;
   }
-  async function read(host) {
+  async function retry(attempt, isDone) {
+    for (let left = ${RETRY.attempts}; ; left--) {
+      const result = await attempt();
+      if (left === 1 || isDone(result)) return result;
+      await timers.promises.setTimeout(${RETRY.delayMs});
+    }
+  }
+  async function read(host = '127.0.0.1') {
     const { node, isOff, fences } = await call(host, '${BRIEF_ADOPTION_PATH}');
-    const rings = [...new Set(fences.map((fence) => fence.cluster))];
-    return { node, isOff, rings, fences: fences.filter((fence) => fence.cluster === ring) };
+    const rings = [...new Set(fences.map((fence) => fence.cluster))].map((name) => {
+      const all = fences.filter((fence) => fence.cluster === name);
+      const isLowered = all.every(({ stage, origin }) => stage === 'observe' && origin === 'api');
+      return { name, key: all[0].ringKey ?? all[0].label, isLowered };
+    });
+    return { node, isOff, rings };
+  }
+  async function lower(rings, query) {
+    const request = (label) => call('127.0.0.1', '/api/v1/stage' + query, { label, stage: 'observe', force: true });
+    const isFinal = ({ fences }) => fences.every((fence) => fence.final !== false);
+    const changes = await Promise.all(rings.map(({ key }) => retry(() => request(key), isFinal)));
+    return changes.flatMap(({ fences }) => fences);
   }`;
 
-/** The addresses arrive on standard input, because the arguments of an `exec` are part of its URL. */
-const SURVEY = `${PRELUDE}
-  readline.createInterface({ input: process.stdin }).once('line', async (line) => {
-    const waiting = JSON.parse(line).values();
-    const reports = {};
-    let isOver = false;
-    const end = () => { if (!isOver) finish(reports); isOver = true; };
-    const silence = setTimeout(end, ${SURVEY_SILENCE_MS});
+const SURVEY = `
+  const waiting = input.values();
+  const reports = {};
+  await new Promise((resolve) => {
+    const silence = setTimeout(resolve, ${SURVEY_SILENCE_MS});
     const lane = async () => {
       for (const address of waiting) {
-        const report = await read(address).catch(() => undefined);
-        if (report === undefined) continue;
-        const fences = report.fences.map(({ name, member, stage, origin }) => ({ fence: name, member, stage, origin }));
-        reports[address] = { ...report, fences };
-        silence.refresh();
+        reports[address] = await read(address).catch(() => undefined);
+        if (reports[address] !== undefined) silence.refresh();
       }
     };
-    await Promise.all(Array.from({ length: ${SURVEY_LANES} }, lane));
-    end();
-  });`;
+    Promise.all(Array.from({ length: ${SURVEY_LANES} }, lane)).then(resolve);
+  });
+  return reports;`;
 
 /**
- * `?fleet` records the change as a `--fleet` command, and the gateway orders it after every command that it knows. So
- * the leader adopts the change when it is reachable again, instead of undoing it. The time comes from the node, because
- * a workstation's clock that is ahead would make the gateways refuse later commands. Loopback needs no write token.
+ * `?fleet` records the change as a `--fleet` command, so the leader adopts it when it is reachable again. The time
+ * comes from the node, because a workstation's clock that is ahead would make the gateways refuse later commands.
  */
-const LOWER = `${PRELUDE}
-  (async () => {
-    const report = await read('127.0.0.1');
-    const [first] = report.fences;
-    let fences = [];
-    for (let attempt = 0; first !== undefined && attempt < ${RETRY.attempts}; attempt++) {
-      const body = { label: first.ringKey ?? first.label, stage: 'observe', force: true };
-      ({ fences } = await call('127.0.0.1', '/api/v1/stage?fleet=' + Date.now(), body));
-      if (!fences.some((fence) => fence.final === false)) break;
-      await timers.promises.setTimeout(${RETRY.delayMs});
-    }
-    finish({ ...report, fences });
-  })().catch((error) => fail(error.message));`;
+const LOWER_RING = `
+  const report = await read();
+  const rings = report.rings.filter(({ name }) => name === input);
+  return { ...report, fences: await lower(rings, '?fleet=' + Date.now()) };`;
 
-/** A gateway of 0.4.0, or one that has lost the API server, never sees that its installation is off. */
-const RETIRE_UNLESS_OFF = `${PRELUDE}
-  (async () => {
-    for (let attempt = 0; attempt < ${RETRY.attempts}; attempt++) {
-      if ((await read('127.0.0.1')).isOff) return finish('off');
-      await timers.promises.setTimeout(${RETRY.delayMs});
-    }
-    await call('127.0.0.1', '/api/v1/retire', {});
-    finish('retired');
-  })().catch((error) => fail(error.message));`;
+/** This records no command, so the rings advance again after `on`. */
+const LOWER_UNLESS_OFF = `
+  const report = await retry(read, ({ isOff }) => isOff);
+  return { ...report, fences: await lower(report.isOff ? [] : report.rings, '') };`;
 
-/** What SURVEY prints for each address. */
-const surveySchema = z.record(
-  string,
-  z.object({
-    node: string,
-    isOff: optionalBoolean,
-    rings: strings,
-    fences: z.array(fenceResultSchema.pick({ fence: true, member: true, stage: true }).extend({ origin: string })),
-  }),
-);
+const reportSchema = z.object({
+  node: z.string(),
+  /** Whether the gateway has seen that its installation is off. */
+  isOff: z.boolean().optional(),
+  /** `isLowered` means that a command has lowered the ring. Otherwise it could advance, even if it is at `observe`. */
+  rings: z.array(z.object({ name: z.string(), isLowered: z.boolean() })),
+});
+export type GatewayReport = z.output<typeof reportSchema>;
 
-/** What LOWER prints besides the response to its stage request. */
-const loweredSchema = z.object({ rings: strings });
+/** `fences` has the responses to the stage requests. */
+export type GatewayChange = GatewayReport & { readonly fences: readonly FenceResult[] };
 
-/** A fence in a survey, which has `origin`, or its result of a stage request. */
-export type GatewayFence = Pick<FenceResult, 'stage'> & Partial<FenceResult> & { readonly origin?: string };
-
-/** What a gateway has said about itself. */
-export interface GatewayReport {
-  /** Whether it has seen that its installation is off. */
-  readonly isOff?: boolean | undefined;
-  /** The names of all its rings. */
-  readonly rings: readonly string[];
-  /** Its fences in the chosen ring. */
-  readonly fences: readonly GatewayFence[];
+/** Queries `pods` from the gateway `from`, which is fast at any scale. Resolves with those that have responded. */
+export async function survey(target: Target, from: Pod, pods: readonly Pod[]): Promise<Map<Pod, GatewayReport>> {
+  const addresses = pods.flatMap(({ addresses: [address] }) => address ?? []);
+  const output = await runScript(target, from, SURVEY, addresses, SURVEY_MAX_MS).catch(() => ({}));
+  const byAddress = z.record(z.string(), reportSchema).safeParse(output).data ?? {};
+  const reports = new Map<Pod, GatewayReport>();
+  for (const pod of pods) {
+    const report = byAddress[pod.addresses[0] ?? ''];
+    // The address may have passed to another pod.
+    if (report !== undefined && report.node === pod.node) reports.set(pod, report);
+  }
+  return reports;
 }
 
-export class GatewayScripts {
-  readonly #target: Target;
-  readonly #ring: string;
+/** Lowers `ring` in one gateway, or else all rings unless the gateway is off. Rejects without a valid response. */
+export async function lowerInGateway(target: Target, pod: Pod, ring?: string): Promise<GatewayChange> {
+  const output = await runScript(target, pod, ring === undefined ? LOWER_UNLESS_OFF : LOWER_RING, ring ?? null);
+  const report = reportSchema.safeParse(output).data;
+  const fences = readFenceResults(output);
+  if (report === undefined || fences === undefined) throw new Error('its response is invalid');
+  return { ...report, fences };
+}
 
-  constructor(target: Target, ring = '') {
-    this.#target = target;
-    this.#ring = ring;
-  }
+/** Rejects if the command did not get as far as contacting the members. */
+export async function runFleetCommand(target: Target, pod: Pod, ring: string): Promise<FleetChange> {
+  const command = ['ringfence', 'stage', '--fleet', `--ring=${ring}`, 'observe', '--force', '--json'];
+  const run = (deadline: AbortSignal) => collectKubectl(target, execArgs(pod, [], command), deadline);
+  const { stdout, stderr } = await withDeadline(SYSTEM_CLOCK, FLEET_MAX_MS, run);
+  const change = fleetChangeSchema.safeParse(parseJson(stdout)).data;
+  if (change !== undefined) return change;
+  throw stderr.hasRemoteExitCode() ? new Error(stderr.text()) : errorOf(stderr);
+}
 
-  /**
-   * Queries `pods` from the gateway `from`, over the pod network. The result has those that responded. Changes nothing,
-   * and never rejects.
-   */
-  async survey(from: Pod, pods: readonly Pod[]): Promise<ReadonlyMap<Pod, GatewayReport>> {
-    const reports = new Map<Pod, GatewayReport>();
-    const addresses = pods.flatMap(({ addresses: [address] }) => address ?? []);
-    if (addresses.length === 0) return reports;
-    const output = await this.#run(from, SURVEY, SURVEY_MAX_MS, `${JSON.stringify(addresses)}\n`).catch(() => ({}));
-    const survey = readResponse(surveySchema, output) ?? {};
-    for (const pod of pods) {
-      const report = survey[pod.addresses[0] ?? ''];
-      // The address may have passed to another pod.
-      if (report !== undefined && isIntact(report) && report.node === pod.node) reports.set(pod, report);
-    }
-    return reports;
-  }
-
-  /** Turns off filtering in one gateway. Rejects if it gives no valid response. */
-  async lower(pod: Pod): Promise<GatewayReport> {
-    const output = await this.#run(pod, LOWER, PROBE_MAX_MS);
-    const fences = readFenceResults(output);
-    if (fences === undefined) throw new Error('its response is invalid');
-    const { rings = [] } = readResponse(loweredSchema, output) ?? {};
-    return { rings, fences };
-  }
-
-  /** Retires a gateway unless it has seen that its installation is off. Rejects if it gives no valid response. */
-  async retireUnlessOff(pod: Pod): Promise<'off' | 'retired'> {
-    return z.enum(['off', 'retired']).parse(await this.#run(pod, RETIRE_UNLESS_OFF, PROBE_MAX_MS));
-  }
-
-  async #run(pod: Pod, script: string, maxMs: number, input?: string): Promise<unknown> {
-    const args = execArgs(pod, input === undefined ? [] : ['--stdin'], ['node', '-e', script, '--', this.#ring]);
-    const run = (deadline: AbortSignal) => runKubectl(this.#target, args, deadline, { input });
-    return JSON.parse(await withDeadline(SYSTEM_CLOCK, maxMs, run));
-  }
+/**
+ * `input` goes through standard input, because the arguments of an `exec` are part of its URL. The script has its own
+ * timeout, because stopping kubectl does not stop a process in the pod.
+ */
+async function runScript(
+  target: Target,
+  pod: Pod,
+  body: string,
+  input: unknown,
+  maxMs = PROBE_MAX_MS,
+): Promise<unknown> {
+  const script = `${FUNCTIONS}
+    const fail = (error) => { console.error(error.message); process.exit(1); };
+    const finish = (result) => process.stdout.write(JSON.stringify(result), () => process.exit(0));
+    const main = async (input) => { ${body} };
+    setTimeout(fail, ${maxMs}, new Error('its admin API did not respond'));
+    readline.createInterface({ input: process.stdin }).once('line', (line) => main(JSON.parse(line)).then(finish, fail));`;
+  const args = execArgs(pod, ['--stdin'], ['node', '-e', script]);
+  const run = (deadline: AbortSignal) => runKubectl(target, args, deadline, { input: `${JSON.stringify(input)}\n` });
+  return JSON.parse(await withDeadline(SYSTEM_CLOCK, maxMs, run));
 }

@@ -15,10 +15,10 @@ export const LANE_MAX_MS = 2_000;
 /** Starts the visits in order, and resolves when all have ended. `visit` must not reject. */
 export async function sweep<Item>(
   items: readonly Item[],
-  visit: (item: Item) => Promise<void>,
+  visit: (item: Item) => Promise<unknown>,
   clock: Clock,
 ): Promise<void> {
-  const visits: Promise<void>[] = [];
+  const visits: Promise<unknown>[] = [];
   await inLanes(items, SWEEP_LANES, (item) => {
     const visiting = visit(item);
     visits.push(visiting);

@@ -93,3 +93,17 @@ export function untilGatewaysGone(cluster: Cluster): Promise<void> {
     (await cluster.run('kubectl', 'get', 'pods', ...GATEWAY_PODS, '-o=name')).split('\n').filter(Boolean),
   );
 }
+
+/** Resets the connections of all pods to the API server, except those from `spared` addresses. The kubelets keep theirs. */
+export async function blockApiServer(cluster: Cluster, spared: readonly string[] = []): Promise<void> {
+  const rules = [
+    ...spared.map((address) => `ip saddr ${address} accept`),
+    'ip saddr 10.77.1.0-10.77.2.255 tcp dport 6443 reject with tcp reset',
+  ];
+  const table = `table ip outage {\nchain input {\ntype filter hook input priority 0\n${rules.join('\n')}\n}\n}\n`;
+  await cluster.run('sh', '-c', 'printf %s "$0" | nft -f -', `table ip outage\ndelete table ip outage\n${table}`);
+}
+
+export async function unblockApiServer(cluster: Cluster): Promise<void> {
+  await cluster.run('nft', 'delete', 'table', 'ip', 'outage');
+}
