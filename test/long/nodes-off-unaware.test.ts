@@ -4,9 +4,17 @@ import t, { type Test } from 'tap';
 import { type Cluster, PATIENCE_MS, sleep, startCluster } from '../kubernetes/rig/nodes/cluster.ts';
 import * as gateways from '../kubernetes/rig/nodes/gateways.ts';
 import { ringName, waitFor } from '../kubernetes/rig/nodes/ring-objects.ts';
-import { applyRing, NAMESPACE, prepareRings, RINGS, type Ring } from '../kubernetes/rig/nodes/rings.ts';
+import {
+  applyRing,
+  deletePods,
+  NAMESPACE,
+  prepareRings,
+  RINGS,
+  type Ring,
+  untilPods,
+} from '../kubernetes/rig/nodes/rings.ts';
 import { scene, startRings } from '../kubernetes/rig/nodes/scene.ts';
-import { blockApiServer, plugin, unblockApiServer } from '../kubernetes/rig/nodes/ways-out.ts';
+import { blockApiServer, crashLoopGateways, plugin, unblockApiServer } from '../kubernetes/rig/nodes/ways-out.ts';
 import { RELEASED } from '../lab/dist.ts';
 import { requireNodes } from '../lab/tools.ts';
 import { matches } from '../matches.ts';
@@ -58,6 +66,26 @@ t.test('off', { skip: requireNodes() }, async (t) => {
     await waitFor(cluster, SERF, `jsonpath={.status.fenced}=${SIZE}`);
     matches(t, await plugin(cluster, 'stage', 'accept', '--wait=2m', '--ring', ringName(SERF)), { code: 0 });
     await waitFor(cluster, SERF, 'jsonpath={.status.stage}=enforce', 2 * PATIENCE_MS);
+  });
+});
+
+t.test('off names the member that only a restart helps', { skip: requireNodes() }, async (t) => {
+  const cluster = await startCluster(t);
+  await prepareRings(cluster);
+  const today = await gateways.loadVersion(t, cluster);
+  await startRings(cluster, SIZE);
+  await gateways.createNamespace(cluster);
+  await gateways.install(cluster, today, gateways.WITHOUT_WAIT, ...gateways.QUICK_CLIMB);
+  await gateways.reachStage(cluster, 'enforce');
+  await sleep(WATCH_MS);
+  await scene(t, cluster, { size: SIZE, isQuiet: true }, async () => {
+    await crashLoopGateways(cluster);
+    await deletePods(cluster, ['dskit-1']);
+    await untilPods(cluster, RINGS.length * SIZE);
+    await sleep(WATCH_MS);
+    const [, restart] = /still cut off.*\n {2}(.*)\n/.exec(await turnOff(t, cluster)) ?? [];
+    t.equal(restart, `kubectl delete pod -n ${NAMESPACE} dskit-1`);
+    await deletePods(cluster, ['dskit-1']);
   });
 });
 

@@ -18,13 +18,14 @@ export class PeerPods {
   }
 
   /** Makes the data path send the proofs that are due at once, without waiting for its next step. */
-  publish(): void {
-    this.#published = this.#list();
-    this.#parts.path.setPeerPods?.(this.#published);
+  publish(pods = this.#list()): void {
+    this.#published = pods;
+    this.#parts.path.setPeerPods?.(pods);
   }
 
   publishChanges(): void {
-    if (!isDeepStrictEqual(this.#list(), this.#published)) this.publish();
+    const pods = this.#list();
+    if (!isDeepStrictEqual(pods, this.#published)) this.publish(pods);
   }
 
   #list(): readonly PeerPod[] {

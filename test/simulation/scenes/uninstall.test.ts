@@ -123,6 +123,24 @@ t.test('a gateway that was down cuts nobody off, and stays off when it returns',
   });
 });
 
+for (const name of ['agents', 'traces'] as const) {
+  t.test(`off rejoins a member of ${name} that started without a fence, and does not retry its join`, async (t) => {
+    const seen = await play(`cut-off ${name}`, [name], async (world, ring) => {
+      await world.sleep(120 * SECOND_MS);
+      const down = world.gateway('2');
+      down.kill();
+      ring.place(1, down.node);
+      await ring.replace([1]);
+      await world.sleep(90 * SECOND_MS);
+      const wasCutOff = gapsIn(ring.look().fenced, 0).length > 0;
+      turnOff(world);
+      await world.sleep(60 * SECOND_MS);
+      return { wasCutOff, gaps: gapsIn(ring.look().fenced, 0) };
+    });
+    t.strictSame(seen, { wasCutOff: true, gaps: [] });
+  });
+}
+
 t.test('a gateway that has missed both off and on does not resume its stored stage', async (t) => {
   const seen = await play('missed', ['agents'], async (world, ring) => {
     await world.sleep(120 * SECOND_MS);
