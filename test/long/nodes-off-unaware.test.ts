@@ -60,7 +60,7 @@ t.test('off', { skip: requireNodes() }, async (t) => {
   await play('a ring that also has a sidecar', SIZE + 1, async (t) => {
     await addSidecarMember(cluster, today.image);
     await waitFor(cluster, SERF, 'jsonpath={.status.otherStage}=enforce');
-    matches(t, await turnOff(t, cluster), /Lowered the sidecars and hosts of ring serf\.rings/);
+    matches(t, await turnOff(t, cluster), /Lowering the sidecars or hosts of serf\.rings/);
     t.equal(await gateways.podsWithRules(cluster), 1, 'only the sidecar keeps its rules');
     matches(t, await plugin(cluster, 'on'), { code: 0 });
     await waitFor(cluster, SERF, `jsonpath={.status.fenced}=${SIZE}`);

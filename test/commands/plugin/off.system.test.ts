@@ -23,13 +23,19 @@ t.test('only a gateway that has not seen the switch is lowered, and later retire
     { name: 'dead', state: 'dead' },
   ];
   const stages = new Map<string, () => string>();
+  const retired: string[] = [];
   const mocks: MockGateway[] = [];
   for (const { isOff = false, ...mock } of gateways) {
     const rings = new Rings({ clock: SYSTEM_CLOCK });
     const fence = adminFence({ config: { name: mock.name, stage: undefined } }, { stage: 'enforce' });
     rings.add(fence);
     stages.set(mock.name, () => fence.stage());
-    const state = { ...processWith(rings), gateway: gatewayState({ node: `node-${mock.name}`, isOff: () => isOff }) };
+    const retire = async () => {
+      retired.push(mock.name);
+      return [];
+    };
+    const gateway = gatewayState({ node: `node-${mock.name}`, isOff: () => isOff });
+    const state = { ...processWith(rings), gateway, retire };
     const address = { address: '127.0.0.1', port: await freePort() };
     const admin = await startAdmin(state, { address, writeToken: WRITE_TOKEN });
     t.teardown(() => admin.stop());
@@ -37,14 +43,13 @@ t.test('only a gateway that has not seen the switch is lowered, and later retire
   }
   const cluster = await mockCluster(t, mocks);
   Object.assign(process.env, cluster.env);
-  const retired = () => cluster.calls().flatMap((args) => (args.includes('--remove') ? args[3] : []));
 
   const duringPause: unknown[] = [];
   const after: Clock['after'] = (delayMs, act) => {
     if (delayMs <= OFF_WITHIN_MS) return SYSTEM_CLOCK.after(delayMs, act);
     duringPause.push(
       [...stages].flatMap(([name, stage]) => (stage() === 'observe' ? name : [])),
-      retired(),
+      [...retired],
     );
     return SYSTEM_CLOCK.after(0, act);
   };
@@ -62,16 +67,15 @@ t.test('only a gateway that has not seen the switch is lowered, and later retire
     log: (line: string) => lines.push(line),
   } as unknown as SwitchContext;
 
-  const outcome = await stopGateways(context, (await findInstallation({}, {})).pods);
+  const allowed: unknown[] = [];
+  const allowOn = async (nodes: readonly string[]) => void allowed.push(nodes, [...retired]);
+  const { cleaned, failures } = await stopGateways(context, (await findInstallation({}, {})).pods, allowOn);
   t.strictSame(duringPause, [['unaware'], []], 'it is lowered before any rules are removed');
-  t.strictSame(retired(), ['gateway-unaware']);
+  t.strictSame(allowed, [['node-dead'], []], "and so is a dead gateway's node");
+  t.strictSame(retired, ['unaware']);
   matches(t, lines, [/did not see the switch/, '  kubectl delete pod -n ringfence gateway-unaware']);
-  t.strictSame(
-    [...outcome].flatMap(([node, why]) => (why === undefined ? node : [])),
-    ['node-first', 'node-surveyed', 'node-isolated', 'node-unaware'],
-  );
-  t.notOk(outcome.has('node-crashing'), 'a gateway that crashes after it has confirmed needs a remover');
-  matches(t, outcome.get('node-dead'), /is ready, but did not confirm: .*container not found/);
+  t.strictSame(cleaned, ['node-first', 'node-surveyed', 'node-isolated', 'node-unaware'], 'not the one that crashes');
+  matches(t, [...failures], [['node-dead', /did not confirm: .*container not found/]]);
   t.notOk(
     cluster.calls().some((args) => args.includes('gateway-surveyed')),
     'a gateway that the first one reaches needs no exec',

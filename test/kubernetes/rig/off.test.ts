@@ -191,7 +191,19 @@ t.test('off and on', { skip }, async (t) => {
     );
   });
 
-  t.test('a namespace that refuses the pods is replaced by a temporary one', async (t) => {
+  t.test('a node at its pod limit does not wait for a node that hangs', async (t) => {
+    const runs = withKubelets(t, ({ node, isEphemeral }) => {
+      if (node === 'n1') return { state: { waiting: { reason: 'ContainerCreating' } } };
+      return isEphemeral ? { state: EXITED } : { rejection: 'OutOfpods' };
+    });
+    const { ended, interrupt } = startPlugin('off');
+    await until('the ephemeral container', async () => runs.some(({ isEphemeral }) => isEphemeral));
+    t.ok((runs.at(-1)?.atMs ?? 0) - (runs[0]?.atMs ?? 0) < 20_000);
+    interrupt();
+    await ended;
+  });
+
+  t.test('a namespace that refuses the pods is replaced by kube-system', async (t) => {
     const enforce = (level: string) =>
       server.call('PATCH', '/api/v1/namespaces/ringfence', {
         metadata: { labels: { 'pod-security.kubernetes.io/enforce': level } },
@@ -200,9 +212,8 @@ t.test('off and on', { skip }, async (t) => {
     const runs = withKubelets(t);
     t.equal((await plugin(t, 'off')).code, 0);
     t.strictSame(roundsOf(t, runs), BOTH_ROUNDS);
-    const scratch = runs[0]?.pod.metadata.namespace;
-    matches(t, scratch, /^ringfence-removal-/);
-    await until('the namespace is gone', async () => !(await exists(`/api/v1/namespaces/${scratch}`)));
+    t.equal(runs[0]?.pod.metadata.namespace, 'kube-system');
+    t.strictSame(await podsNamed('ringfence-remover'), []);
     await enforce('privileged');
   });
 
@@ -234,10 +245,13 @@ t.test('off and on', { skip }, async (t) => {
       return { unreached, output: lines.join('\n') };
     };
 
-    matches(t, await removeAfter(new Map([['n1', undefined]])), { unreached: 0 });
+    matches(t, await removeAfter({ cleaned: ['n1'], failures: new Map() }), { unreached: 0 });
     t.strictSame(roundsOf(t, runs), ['allow n2', 'remove n2'], 'a gateway that confirms needs no pod');
 
-    matches(t, await removeAfter(new Map([['n2', 'it hangs']])), { unreached: 1, output: /^FAILED {2}n2: it hangs/m });
+    matches(t, await removeAfter({ cleaned: [], failures: new Map([['n2', 'it hangs']]) }), {
+      unreached: 1,
+      output: /^FAILED {2}n2: it hangs/m,
+    });
     t.strictSame(roundsOf(t, runs), ['allow n1', 'allow n2']);
   });
 
@@ -245,7 +259,7 @@ t.test('off and on', { skip }, async (t) => {
     withKubelets(t);
     const status = { verdict: 'Isolated', ring: 'loki.default', otherStage: 'enforce' };
     await server.call('PATCH', `${ringsPath('default')}/loki/status`, { status });
-    const output = /^FAILED {2}ring loki\.default: no gateway is ready\n.*ringfence stage observe --fleet --force$/m;
+    const output = /stage observe --fleet --force\n.*but the sidecars or hosts of loki\.default may still filter/s;
     matches(t, await plugin(t, 'off'), { code: 1, output });
   });
 

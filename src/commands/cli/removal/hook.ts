@@ -65,7 +65,10 @@ async function awaitExit(context: RemovalContext, gateways: readonly Pod[]): Pro
   const running = new Set(gateways.filter((pod) => pod.running).map(({ uid }) => uid));
   const isLeft = ({ uid }: Pod) => running.has(uid);
   const last = await pollGateways(context, GATEWAYS_MAX_MS, (pods) => !pods.some(isLeft));
-  return new Map(last.filter(isLeft).map(({ node = '' }) => [node, 'its gateway is still running']));
+  return {
+    cleaned: [],
+    failures: new Map(last.filter(isLeft).map(({ node = '' }) => [node, 'its gateway still runs'])),
+  };
 }
 
 /** Resolves with the first list that satisfies `isDone`, or with the list after `maxMs`. */

@@ -2,7 +2,6 @@
 
 import { fieldsOf, listOf, textOf } from '../../../inputs/kubernetes/fields.ts';
 import { APP_NAME_LABEL } from '../../../modes/gateway/known-apps.ts';
-import { POD_SECURITY_LABEL } from '../../../modes/sidecar/obstacles.ts';
 import type { RemovalTarget } from './installation.ts';
 
 export type RemovalRound = 'allow' | 'remove';
@@ -84,14 +83,6 @@ export function removerPod(node: string, container: object, installation: Remova
       ],
     },
   };
-}
-
-/** A namespace that allows privileged pods on every node. Its name is random, so no tenant can have prepared it. */
-export function scratchNamespace(run: string): { readonly metadata: { readonly name: string } } {
-  const policies = { [POD_SECURITY_LABEL]: 'privileged', 'security.openshift.io/scc.podSecurityLabelSync': 'false' };
-  const labels = { [RUN_LABEL]: run, ...policies };
-  const metadata = { name: `ringfence-removal-${run}`, labels, annotations: { 'openshift.io/node-selector': '' } };
-  return { metadata };
 }
 
 /** `result` is that of the container `name`, or undefined if it has none yet. */

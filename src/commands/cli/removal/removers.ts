@@ -3,11 +3,12 @@
 import { randomBytes } from 'node:crypto';
 import { sleep, timeoutSignal } from '../../../base/process/clock.ts';
 import { inLanes } from '../../../base/process/lanes.ts';
+import type { Query } from '../../../inputs/kubernetes/api.ts';
 import type { ApiError } from '../../../inputs/kubernetes/api-error.ts';
 import { fieldsOf, listOf, textOf } from '../../../inputs/kubernetes/fields.ts';
 import { listAll } from '../../../inputs/kubernetes/watch.ts';
 import { GATEWAY_PODS, listGatewaysOn } from '../../../modes/gateway/other-gateways.ts';
-import { type ClusterApi, getObject, ignoreStatus, type RemovalContext, type RemovalTarget } from './installation.ts';
+import { type ClusterApi, getObject, ignoreStatus, type RemovalContext } from './installation.ts';
 import {
   type RemovalRound,
   type RemoverContainer,
@@ -16,13 +17,12 @@ import {
   readRemover,
   removerContainer,
   removerPod,
-  scratchNamespace,
 } from './remover-pod.ts';
 
 /** How long a container may take to start and finish, including the image pull. */
 const REMOVER_MAX_MS = 45_000;
 const POLL_MS = 500;
-/** How often a request is tried while the API server is overloaded, or a new namespace lacks its ServiceAccount. */
+/** How often a request is tried while the API server is overloaded. */
 const ATTEMPTS = 10;
 const LANES = 32;
 
@@ -31,11 +31,10 @@ export type Failures = Map<string, string>;
 
 export class Removers {
   readonly #run = randomBytes(4).toString('hex');
-  /** Matches everything that this run creates. */
+  /** Matches this run's pods. */
   readonly selector = `${RUN_LABEL}=${this.#run}`;
   readonly #context: RemovalContext;
   readonly #createdPaths: string[] = [];
-  #creatingScratch: Promise<unknown> | undefined;
 
   constructor(context: RemovalContext) {
     this.#context = context;
@@ -43,72 +42,77 @@ export class Removers {
 
   /** Never rejects. */
   async runOn(nodes: readonly string[], round: RemovalRound): Promise<Failures> {
-    const container = removerContainer(`${round}-${this.#run}`, round, this.#context.installation);
-    const results = await this.#runAll(nodes, this.selector, container, (node) => this.#createPod(node, container));
-    // A node at its pod limit still runs an ephemeral container.
-    const full = nodes.filter((node) => results.get(node)?.isRejected);
-    const retries = await this.#runAll(full, GATEWAY_PODS, container, (node) => this.#addToGateway(node, container));
+    const { installation } = this.#context;
+    if (installation.image === undefined) return new Map(nodes.map((node) => [node, 'pass the image with --image']));
+    const container = removerContainer(`${round}-${this.#run}`, round, installation);
     const failures: Failures = new Map();
-    for (const [node, first] of results) {
-      const { why } = retries.get(node) ?? first;
-      if (why !== undefined) failures.set(node, retries.has(node) ? `${first.why}; in its gateway's pod: ${why}` : why);
+    // A node at its pod limit still runs an ephemeral container.
+    const retry = async (node: string, rejection: RemoverResult): Promise<void> => {
+      const query = { labelSelector: GATEWAY_PODS, fieldSelector: `spec.nodeName=${node}` };
+      for await (const [, { why }] of this.#runAll([node], query, container, () => this.#addToGateway(node, container)))
+        if (why !== undefined) failures.set(node, `${rejection.why}; in its gateway's pod: ${why}`);
+    };
+    const retries: Promise<void>[] = [];
+    const create = (node: string) => this.#createPod(node, container);
+    for await (const [node, result] of this.#runAll(nodes, { labelSelector: this.selector }, container, create)) {
+      if (result.isRejected) retries.push(retry(node, result));
+      else if (result.why !== undefined) failures.set(node, result.why);
     }
+    await Promise.all(retries);
     return failures;
   }
 
-  /** Deletes what this run has created. Rejects with an ApiError. */
+  /** Deletes this run's pods. Rejects with an ApiError. */
   cleanUp(): Promise<void> {
     const remove = (path: string) => this.#send('DELETE', path, {}).catch(ignoreStatus(404));
     return inLanes(this.#createdPaths.splice(0), LANES, remove);
   }
 
-  /** `start` resolves with the pod that runs the container. That pod must match `labelSelector`. */
-  async #runAll(
+  /** Yields each node's result at once. `start` resolves with the pod that runs the container, which `query` lists. */
+  async *#runAll(
     nodes: readonly string[],
-    labelSelector: string,
+    query: Query,
     { name }: RemoverContainer,
     start: (node: string) => Promise<unknown>,
-  ): Promise<ReadonlyMap<string, RemoverResult>> {
+  ): AsyncGenerator<readonly [string, RemoverResult]> {
     const { api, clock } = this.#context;
-    const results = new Map<string, RemoverResult>();
+    const read = (pod: unknown) => readRemover(pod, name);
     const nodesByUid = new Map<string, string>();
+    const rejected = new Map<string, RemoverResult>();
     await inLanes(nodes, LANES, (node) =>
       start(node).then(
-        (pod) => nodesByUid.set(readRemover(pod, name).uid, node),
-        ({ message }: Error) => results.set(node, { why: message, isRejected: true }),
+        (pod) => nodesByUid.set(read(pod).uid, node),
+        ({ message }: Error) => rejected.set(node, { why: message, isRejected: true }),
       ),
     );
-    const pods = { path: '/api/v1/pods', query: { labelSelector }, read: (pod: unknown) => readRemover(pod, name) };
+    yield* rejected;
     let why = `the container did not finish within ${REMOVER_MAX_MS / 1_000} s`;
-    for (const endMs = clock.now() + REMOVER_MAX_MS; results.size < nodes.length && clock.now() < endMs; ) {
+    for (const endMs = clock.now() + REMOVER_MAX_MS; nodesByUid.size > 0 && clock.now() < endMs; ) {
       await sleep(clock, POLL_MS);
       try {
-        for (const { uid, result } of await listAll(api, [pods])) {
+        for (const { uid, result } of await listAll(api, [{ path: '/api/v1/pods', query, read }])) {
           const node = nodesByUid.get(uid);
-          if (node !== undefined && result !== undefined) results.set(node, result);
+          if (node !== undefined && result !== undefined && nodesByUid.delete(uid)) yield [node, result];
         }
       } catch (error) {
         why = `the result could not be read: ${(error as Error).message}`;
       }
     }
-    return new Map(nodes.map((node) => [node, results.get(node) ?? { why }]));
+    for (const node of nodesByUid.values()) yield [node, { why }];
   }
 
-  async #createPod(node: string, container: RemoverContainer): Promise<unknown> {
+  #createPod(node: string, container: RemoverContainer): Promise<unknown> {
     const { installation } = this.#context;
-    if (installation.image === undefined) throw new Error("the gateways' image is not recorded. Pass it with --image");
-    const create = (target: RemovalTarget) =>
-      this.#create(`/api/v1/namespaces/${target.namespace}/pods`, removerPod(node, container, target, this.#run));
-    try {
-      return await create(installation);
-    } catch (error) {
-      // The namespace is gone or terminating, or its quota, LimitRange or Pod Security level forbids the pod.
-      ignoreStatus(403, 404, 422)(error);
-      const scratch = scratchNamespace(this.#run);
-      this.#creatingScratch ??= this.#create('/api/v1/namespaces', scratch);
-      await this.#creatingScratch.catch(() => Promise.reject(error));
-      return create({ ...installation, namespace: scratch.metadata.name });
-    }
+    const createIn = async (namespace: string): Promise<unknown> => {
+      const path = `/api/v1/namespaces/${namespace}/pods`;
+      const pod = await this.#send('POST', path, removerPod(node, container, installation, this.#run));
+      this.#createdPaths.push(`${path}/${textOf(fieldsOf(fieldsOf(pod)['metadata'])['name'])}`);
+      return pod;
+    };
+    // The namespace may be gone or terminating, or a quota or policy may forbid the pod. Most exempt kube-system.
+    return createIn(installation.namespace).catch((first: Error) =>
+      createIn('kube-system').catch(({ message }: Error) => Promise.reject(new Error(`${first.message}; ${message}`))),
+    );
   }
 
   async #addToGateway(node: string, container: RemoverContainer): Promise<unknown> {
@@ -123,20 +127,13 @@ export class Removers {
     });
   }
 
-  async #create(collection: string, object: object): Promise<unknown> {
-    const created = await this.#send('POST', collection, object);
-    this.#createdPaths.push(`${collection}/${textOf(fieldsOf(fieldsOf(created)['metadata'])['name'])}`);
-    return created;
-  }
-
   async #send(...request: Parameters<ClusterApi['send']>): Promise<unknown> {
     for (let attempt = 1; ; attempt++) {
       try {
         return await this.#context.api.send(...request);
       } catch (error) {
-        const { status = 0, message, retryAfterMs = 0 } = error as ApiError;
-        const isTemporary = status === 429 || status >= 500 || /serviceaccount "default" not found/.test(message);
-        if (!isTemporary || attempt === ATTEMPTS) throw error;
+        const { status = 0, retryAfterMs = 0 } = error as ApiError;
+        if ((status !== 429 && status < 500) || attempt === ATTEMPTS) throw error;
         await sleep(this.#context.clock, Math.max(retryAfterMs, POLL_MS));
       }
     }

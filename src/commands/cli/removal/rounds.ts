@@ -15,14 +15,21 @@ import { readNode, whyUnfit } from '../../check/gateway-fit.ts';
 import { getObject, listOthers, listOwnGateways, listOwnRings, type RemovalContext } from './installation.ts';
 import type { Failures, Removers } from './removers.ts';
 
-/** By node: why its gateway may still filter, or undefined if it has removed its rules. Other nodes need a remover. */
-export type StopOutcome = Map<string, string | undefined>;
+export interface StopOutcome {
+  /** The nodes whose gateways have removed their own rules. */
+  readonly cleaned: readonly string[];
+  /** The nodes whose gateways may keep filtering, or install their rules again. */
+  readonly failures: Failures;
+}
+
+/** Runs the first round on those of `nodes` that have not had it. */
+export type AllowOn = (nodes: readonly string[]) => Promise<void>;
 
 /** Logs the nodes that were not reached, and resolves with their number. Rejects with an ApiError. */
 export async function removeInRounds(
   context: RemovalContext,
   removers: Removers,
-  stopGateways: (gateways: readonly Pod[]) => Promise<StopOutcome>,
+  stopGateways: (gateways: readonly Pod[], allowOn: AllowOn) => Promise<StopOutcome>,
 ): Promise<number> {
   const { api, log } = context;
   const [allNodes, gateways, shared] = await Promise.all([
@@ -32,26 +39,27 @@ export async function removeInRounds(
   ]);
   const nodes = allNodes.filter((node) => whyUnfit(node) === undefined);
   const up = new Set(nodes.filter(({ isDown }) => !isDown).map(({ name }) => name));
-  const served = new Set(gateways.filter(({ ready }) => ready).map(nodeNameOf));
+  const withReadyGateway = new Set(gateways.filter(({ ready }) => ready).map(nodeNameOf));
   const failures: Failures = new Map();
   for (const { name, isDown } of nodes) {
-    const why = isDown ? 'the node is not ready' : !served.has(name) && shared.get(name);
+    const why = isDown ? 'the node is not ready' : !withReadyGateway.has(name) && shared.get(name);
     if (why) failures.set(name, why);
   }
+  const waiting = new Set([...up].filter((node) => !shared.has(node)));
   const allowed: string[] = [];
-  const allowOn = async (isChosen: (node: string) => boolean): Promise<void> => {
-    const chosen = [...up].filter((node) => !shared.has(node) && isChosen(node));
+  const allowOn: AllowOn = async (some) => {
+    const chosen = some.filter((node) => waiting.delete(node));
     for (const [node, why] of await removers.runOn(chosen, 'allow')) failures.set(node, why);
     allowed.push(...chosen.filter((node) => !failures.has(node)));
   };
-  const stopAndAllow = async (): Promise<void> => {
-    const outcome = await stopGateways(gateways.filter(({ node = '' }) => up.has(node)));
-    for (const [node, why] of outcome) if (why !== undefined) failures.set(node, why);
-    await allowOn((node) => served.has(node) && (!outcome.has(node) || failures.has(node)));
-  };
 
   try {
-    await Promise.all([allowOn((node) => !served.has(node)), stopAndAllow()]);
+    const reachable = gateways.filter(({ node = '' }) => up.has(node));
+    const unserved = [...up].filter((node) => !withReadyGateway.has(node));
+    const [, outcome] = await Promise.all([allowOn(unserved), stopGateways(reachable, allowOn)]);
+    for (const [node, why] of outcome.failures) failures.set(node, why);
+    for (const node of outcome.cleaned) waiting.delete(node);
+    await allowOn([...waiting]);
     await forgetUninvolved(context, gateways, failures);
     // A node that is down may stay down, and its members are probably dead.
     if (![...failures.keys()].some((node) => up.has(node))) {

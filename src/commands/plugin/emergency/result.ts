@@ -50,8 +50,8 @@ export function failedGateways(result: RingResult): ReadonlyMap<Pod, string> {
   const { ring, gateways, changes, errors } = result;
   const failed = new Map(errors);
   for (const [pod, { fences }] of changes) {
-    const why = refusalIn(fences);
-    if (why !== undefined) failed.set(pod, why);
+    const refused = fences.find((fence) => !isLowered(fence));
+    if (refused) failed.set(pod, `${refused.fence}: ${refused.error ?? `it reports stage ${refused.stage}`}`);
   }
   // A gateway that is still starting may yet restore fences at their stored stage.
   for (const pod of gateways) {
@@ -61,12 +61,6 @@ export function failedGateways(result: RingResult): ReadonlyMap<Pod, string> {
   const confirmedNodes = new Set(gateways.filter((pod) => !failed.has(pod)).map(nodeNameOf));
   const isRequired = (pod: Pod) => (pod.ready && !pod.leaving) || ringsOf(result, pod).includes(ring);
   return new Map([...failed].filter(([pod]) => isRequired(pod) || !confirmedNodes.has(nodeNameOf(pod))));
-}
-
-/** Describes the first of `fences` that still filters. */
-export function refusalIn(fences: readonly FenceResult[]): string | undefined {
-  const refused = fences.find((fence) => !isLowered(fence));
-  return refused && `${refused.fence}: ${refused.error ?? `it reports stage ${refused.stage}`}`;
 }
 
 /** Describes the members that neither route has lowered. They have a sidecar, no fence, or a failed gateway. */

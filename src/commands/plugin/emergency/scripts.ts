@@ -6,6 +6,7 @@ import { parseJson } from '../../../base/process/json.ts';
 import { type FleetChange, fleetChangeSchema } from '../../../control/api/fleet-change.ts';
 import { BRIEF_ADOPTION_PATH } from '../../../control/api/peer-fence.ts';
 import type { FenceResult } from '../../../control/api/stage-change.ts';
+import { fieldsOf } from '../../../inputs/kubernetes/fields.ts';
 import type { Pod } from '../../../inputs/kubernetes/pod.ts';
 import { withDeadline } from '../../check/deadline.ts';
 import type { Target } from '../../check/target.ts';
@@ -103,10 +104,9 @@ export type GatewayChange = GatewayReport & { readonly fences: readonly FenceRes
 export async function survey(target: Target, from: Pod, pods: readonly Pod[]): Promise<Map<Pod, GatewayReport>> {
   const addresses = pods.flatMap(({ addresses: [address] }) => address ?? []);
   const output = await runScript(target, from, SURVEY, addresses, SURVEY_MAX_MS).catch(() => ({}));
-  const byAddress = z.record(z.string(), reportSchema).safeParse(output).data ?? {};
   const reports = new Map<Pod, GatewayReport>();
   for (const pod of pods) {
-    const report = byAddress[pod.addresses[0] ?? ''];
+    const report = reportSchema.safeParse(fieldsOf(output)[pod.addresses[0] ?? '']).data;
     // The address may have passed to another pod.
     if (report !== undefined && report.node === pod.node) reports.set(pod, report);
   }
@@ -120,6 +120,11 @@ export async function lowerInGateway(target: Target, pod: Pod, ring?: string): P
   const fences = readFenceResults(output);
   if (report === undefined || fences === undefined) throw new Error('its response is invalid');
   return { ...report, fences };
+}
+
+/** Unlike `ringfence gateway --remove`, this leaves another installation's rules alone. */
+export function retireGateway(target: Target, pod: Pod): Promise<unknown> {
+  return runScript(target, pod, "return call('127.0.0.1', '/api/v1/retire', {});", null);
 }
 
 /** Rejects if the command did not get as far as contacting the members. */

@@ -14,7 +14,7 @@ import { getObject, ignoreStatus, listOwnGateways, listOwnRings } from '../../cl
 import { Removers } from '../../cli/removal/removers.ts';
 import { removeInRounds } from '../../cli/removal/rounds.ts';
 import { lowerRing } from '../emergency/lower-ring.ts';
-import { describeMissedMembers } from '../emergency/result.ts';
+import { printResult } from '../emergency/result.ts';
 import { note, pluginError } from '../messages.ts';
 import { PROBE_MAX_MS } from '../search.ts';
 import { type OffFlags, type SwitchContext, withContext } from './context.ts';
@@ -31,7 +31,7 @@ async function turnOff(context: SwitchContext): Promise<number> {
       'found no such installation. If it was deleted, pass its image with --image to remove its leftover nftables rules. Otherwise, check --context, -n and --release',
     );
   }
-  const areOtherFencesLowered = await lowerOtherFences(context);
+  const unlowered = await lowerOtherFences(context);
   const nextStep = await createSwitch(context);
   const waitEndsMs = clock.now() + WAIT_ENDS_WITHIN_MS;
   log('Turning off filtering on all nodes. This takes up to a minute.');
@@ -39,20 +39,22 @@ async function turnOff(context: SwitchContext): Promise<number> {
   // Ctrl-C has stopped kubectl's proxy too, and an exit handler cannot wait for a request.
   const interrupt = () => {
     note(`kubectl ringfence: interrupted. Some nodes may still filter gossip. To finish, run: ${plugin} off`);
-    const remove = ['delete', 'pods,namespaces', '--all-namespaces', `--selector=${removers.selector}`, '--wait=false'];
+    const remove = ['delete', 'pods', '--all-namespaces', `--selector=${removers.selector}`, '--wait=false'];
     spawnSync('kubectl', [...kubectlFlags(cluster), ...remove], { timeout: PROBE_MAX_MS });
   };
   process.once('exit', interrupt);
-  const rounds = removeInRounds(context, removers, (gateways) => stopGateways(context, gateways));
+  const rounds = removeInRounds(context, removers, (pods, allowOn) => stopGateways(context, pods, allowOn));
   const unreached = await rounds.finally(() => process.off('exit', interrupt));
   const [unmarked] = await listOwnRings(context)
     .then((rings) => markGossipRings(api, rings, 'Off', clock.wallNow()))
     .catch(({ message }: Error) => [message]);
   if (unmarked !== undefined) log(`Could not mark every GossipRing as Off: ${unmarked}`);
-  if (unreached === 0) log(`Ringfence is off, and no node filters gossip. ${nextStep}`);
-  else log(`Ringfence is off, but ${count(unreached, 'node')} may still filter gossip. To retry, run: ${plugin} off`);
+  const filtering = unreached === 0 ? unlowered : [count(unreached, 'node'), ...unlowered];
+  if (filtering.length === 0) log(`Ringfence is off, and no node filters gossip. ${nextStep}`);
+  else log(`Ringfence is off, but ${filtering.join(' and ')} may still filter gossip.`);
+  if (unreached > 0) log(`To try those nodes again, run: ${plugin} off`);
   await printStuckPods(context, waitEndsMs);
-  return unreached === 0 && areOtherFencesLowered ? EXIT.ok : EXIT.failure;
+  return filtering.length === 0 ? EXIT.ok : EXIT.failure;
 }
 
 async function turnOn(context: SwitchContext): Promise<number> {
@@ -60,7 +62,7 @@ async function turnOn(context: SwitchContext): Promise<number> {
   const wasOff = (await api.send('DELETE', switchPathOf(installation), {}).catch(ignoreStatus(404))) !== undefined;
   const follow = `To follow that, run: ${kubectl} get gossiprings -A --watch`;
   if (!hasGateways)
-    log('Ringfence is not off, but it has no gateways. Nothing protects the rings until you install it.');
+    log(`Namespace ${installation.namespace} has no gateways, and is not off. For another one, pass -n.`);
   else if (!wasOff) log('Ringfence is already on.');
   else log(`Ringfence is on. Each ring advances from observe to its earlier stage, once each step is safe. ${follow}`);
   if ((await listOwnGateways(context)).some(({ ready }) => !ready))
@@ -68,31 +70,33 @@ async function turnOn(context: SwitchContext): Promise<number> {
   return EXIT.ok;
 }
 
-/** Sidecars and hosts ignore the switch, and would reject the members that lose their fences. */
-async function lowerOtherFences(context: SwitchContext): Promise<boolean> {
+/** Sidecars and hosts ignore the switch, and reject members without fences. Resolves with those that still may. */
+async function lowerOtherFences(context: SwitchContext): Promise<readonly string[]> {
   const { cluster, plugin, log } = context;
-  const rings = await listOwnRings(context).catch(() => []);
-  const statuses = rings.flatMap(({ status }) => readStatus(status) ?? []);
-  const mixed = statuses.filter(({ otherStage = 'observe' }) => isBelow('accept', otherStage));
   const gateways = await listOwnGateways(context);
+  const advice = 'To lower sidecars and hosts, run this in one of them: ringfence stage observe --fleet --force';
+  if (gateways.some(({ labels }) => labels['app.kubernetes.io/version']?.startsWith('0.4.')))
+    log(`WARNING: Gateways of 0.4.0 filter again if they restart, and report no sidecars or hosts. ${advice}`);
+  const rings = await listOwnRings(context).catch(({ message }: Error) => log(`${message}. ${advice}`));
+  if (rings === undefined) return ['sidecars or hosts'];
   const first = gateways.find(({ ready }) => ready);
-  const lower = async (ring: string): Promise<boolean> => {
-    const missed = first
-      ? describeMissedMembers(await lowerRing(cluster, ring, gateways, first))
-      : ['no gateway is ready'];
-    for (const text of missed) log(`FAILED  ring ${ring}: ${text}`);
+  const unlowered: string[] = [];
+  for (const { ring, otherStage } of rings.flatMap(({ status }) => readStatus(status) ?? [])) {
+    if (ring === undefined || otherStage === undefined || !isBelow('accept', otherStage)) continue;
     const resume = `${plugin} stage accept --ring ${shellWord(ring)}`;
-    if (missed.length === 0) log(`Lowered the sidecars and hosts of ring ${ring}. After \`on\`, run: ${resume}`);
-    else log('Its sidecars or hosts may reject members. In one of them, run: ringfence stage observe --fleet --force');
-    return missed.length === 0;
-  };
-  return (await Promise.all(mixed.map(({ ring = '' }) => lower(ring)))).every(Boolean);
+    log(`Lowering the sidecars or hosts of ${ring}. After \`on\`, run: ${resume}`);
+    if (!first || printResult(await lowerRing(cluster, ring, gateways, first)) !== EXIT.ok)
+      unlowered.push(`the sidecars or hosts of ${ring}`);
+  }
+  if (unlowered.length > 0) log(advice);
+  return unlowered;
 }
 
 /** Resolves with a sentence about what the user can do once Ringfence is off. */
 async function createSwitch({ api, installation, hasGateways, plugin }: SwitchContext): Promise<string> {
   const namespace = await getObject(api, `/api/v1/namespaces/${installation.namespace}`);
-  if (fieldsOf(fieldsOf(namespace)['status'])['phase'] !== 'Active') return 'Its namespace was deleted.';
+  if (fieldsOf(fieldsOf(namespace)['status'])['phase'] !== 'Active')
+    return 'Its namespace was deleted, so a new installation starts on.';
   await api.send('POST', servicesPathOf(installation), offServiceOf(installation)).catch(ignoreStatus(409));
   if (hasGateways) return `To undo that, run: ${plugin} on`;
   return `The gateways are deleted, and a new installation would start off. To finish the removal, run: ${plugin} on`;

@@ -17,7 +17,7 @@ const POLL_MS = 3_000;
 type NamedPod = Pick<Pod, 'namespace' | 'name'>;
 
 export async function printStuckPods(context: SwitchContext, waitEndsMs: number): Promise<void> {
-  note('Looking for pods that need a restart');
+  note('Checking the pods. Any that need a restart are listed below.');
   const print = (what: string, finding: Promise<readonly NamedPod[]>) =>
     finding.then(
       (pods) => printRestarts(context, `These pods ${what}, and need a restart:`, pods),
@@ -25,7 +25,6 @@ export async function printStuckPods(context: SwitchContext, waitEndsMs: number)
     );
   await print('still wait for a gateway', findStillWaiting(context, waitEndsMs));
   await print('are still cut off from their ring', findCutOffPods(context));
-  note('Done.');
 }
 
 export function printRestarts({ kubectl, log }: SwitchContext, heading: string, pods: readonly NamedPod[]): void {
