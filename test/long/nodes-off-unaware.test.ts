@@ -38,7 +38,7 @@ t.test('off', { skip: requireNodes() }, async (t) => {
     t.passing() && t.test(name, (t) => scene(t, cluster, { size, rings: SERF_RINGS, isQuiet: true }, () => act(t)));
 
   await play('gateways of the last release', SIZE, async (t) => {
-    await gateways.install(cluster, released, ...gateways.QUICK_CLIMB);
+    await gateways.install(cluster, released, 'gateway.stage=auto', ...gateways.QUICK_CLIMB);
     await untilEnforced(cluster);
     matches(t, await turnOff(t, cluster), RETIRED);
     t.equal(await gateways.podsWithRules(cluster), 0);
