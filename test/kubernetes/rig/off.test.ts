@@ -143,7 +143,7 @@ t.test('off and on', { skip }, async (t) => {
     t.equal((await plugin(t, 'off')).code, 0);
     matches(t, runs[0]?.pod.spec, {
       containers: [{ image: 'registry.example/ringfence:v1' }],
-      volumes: [{ hostPath: { path: '/var/run/netns' } }, {}],
+      volumes: [{ hostPath: { path: '/var/run/netns' } }, { name: 'state' }],
     });
     await server.call('POST', bindings, { ...binding, metadata: { ...metadata, resourceVersion: undefined } });
   });
