@@ -75,7 +75,7 @@ t.test('off names the member that only a restart helps', { skip: requireNodes() 
   const today = await gateways.loadVersion(t, cluster);
   await startRings(cluster, SIZE);
   await gateways.createNamespace(cluster);
-  await gateways.install(cluster, today, gateways.WITHOUT_WAIT, ...gateways.QUICK_CLIMB);
+  await gateways.install(cluster, today, gateways.WITHOUT_WAIT, 'gateway.stage=auto', ...gateways.QUICK_CLIMB);
   await gateways.reachStage(cluster, 'enforce');
   await sleep(WATCH_MS);
   await scene(t, cluster, { size: SIZE, isQuiet: true }, async () => {

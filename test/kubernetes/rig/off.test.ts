@@ -263,6 +263,17 @@ t.test('off and on', { skip }, async (t) => {
     matches(t, await plugin(t, 'off'), { code: 1, output });
   });
 
+  t.test('a manual change that a leader records meanwhile does not outlast off', async (t) => {
+    const path = `${ringsPath('default')}/loki`;
+    await server.call('PATCH', `${path}/status`, { status: { verdict: 'Isolated' } });
+    const { ended } = startPlugin('off');
+    await until('the pods', async () => (await podsNamed('ringfence-remover')).length === NODES.length);
+    await server.call('PATCH', `${path}/status`, { status: { heldAt: 'observe' } });
+    withKubelets(t);
+    t.equal((await ended).code, 0);
+    matches(t, (await get(path)).status, { verdict: 'Off', heldAt: undefined });
+  });
+
   t.test('another installation keeps its rules until it is off too', async (t) => {
     await install('other');
     const runs = withKubelets(t);

@@ -6,6 +6,7 @@ import { count } from '../../../base/terminal/text.ts';
 import { isBelow } from '../../../core/policy/stage.ts';
 import { shellWord } from '../../../core/protocol/codec/text.ts';
 import { fieldsOf } from '../../../inputs/kubernetes/fields.ts';
+import type { RingObject } from '../../../inputs/kubernetes/gossip-ring.ts';
 import { offServiceOf, servicesPathOf, switchPathOf } from '../../../inputs/kubernetes/off-switch.ts';
 import { markGossipRings } from '../../../modes/leader/off-status.ts';
 import { readStatus } from '../../../modes/leader/status.ts';
@@ -21,6 +22,8 @@ import { type OffFlags, type SwitchContext, withContext } from './context.ts';
 import { printStuckPods, WAIT_ENDS_WITHIN_MS } from './restarts.ts';
 import { stopGateways } from './running-gateways.ts';
 
+const SIDECAR_ADVICE = 'To lower sidecars and hosts, run this in one of them: ringfence stage observe --fleet --force';
+
 export const off = (flags: OffFlags): Promise<number> => withContext(flags, turnOff);
 export const on = (flags: OffFlags): Promise<number> => withContext(flags, turnOn);
 
@@ -31,7 +34,8 @@ async function turnOff(context: SwitchContext): Promise<number> {
       'found no such installation. If it was deleted, pass its image with --image to remove its leftover nftables rules. Otherwise, check --context, -n and --release',
     );
   }
-  const unlowered = await lowerOtherFences(context);
+  const rings = await listOwnRings(context).catch(({ message }: Error) => log(`${message}. ${SIDECAR_ADVICE}`));
+  const unlowered = rings === undefined ? ['sidecars or hosts'] : await lowerOtherFences(context, rings);
   const nextStep = await createSwitch(context);
   const waitEndsMs = clock.now() + WAIT_ENDS_WITHIN_MS;
   log('Turning off filtering on all nodes. This takes up to a minute.');
@@ -45,8 +49,13 @@ async function turnOff(context: SwitchContext): Promise<number> {
   process.once('exit', interrupt);
   const rounds = removeInRounds(context, removers, (pods, allowOn) => stopGateways(context, pods, allowOn));
   const unreached = await rounds.finally(() => process.off('exit', interrupt));
+  // A leader that ignores the switch has recorded the lowering as a manual change, which would outlast `on`.
+  const withEarlierStatus = (ring: RingObject): RingObject =>
+    ring.status['verdict'] === 'Off'
+      ? ring
+      : { ...ring, status: (rings?.find(({ uid }) => uid === ring.uid) ?? ring).status };
   const [unmarked] = await listOwnRings(context)
-    .then((rings) => markGossipRings(api, rings, 'Off', clock.wallNow()))
+    .then((current) => markGossipRings(api, current.map(withEarlierStatus), 'Off', clock.wallNow()))
     .catch(({ message }: Error) => [message]);
   if (unmarked !== undefined) log(`Could not mark every GossipRing as Off: ${unmarked}`);
   const filtering = unreached === 0 ? unlowered : [count(unreached, 'node'), ...unlowered];
@@ -71,14 +80,11 @@ async function turnOn(context: SwitchContext): Promise<number> {
 }
 
 /** Sidecars and hosts ignore the switch, and reject members without fences. Resolves with those that still may. */
-async function lowerOtherFences(context: SwitchContext): Promise<readonly string[]> {
+async function lowerOtherFences(context: SwitchContext, rings: readonly RingObject[]): Promise<readonly string[]> {
   const { cluster, plugin, log } = context;
   const gateways = await listOwnGateways(context);
-  const advice = 'To lower sidecars and hosts, run this in one of them: ringfence stage observe --fleet --force';
   if (gateways.some(({ labels }) => labels['app.kubernetes.io/version']?.startsWith('0.4.')))
-    log(`WARNING: Gateways of 0.4.0 filter again if they restart, and report no sidecars or hosts. ${advice}`);
-  const rings = await listOwnRings(context).catch(({ message }: Error) => log(`${message}. ${advice}`));
-  if (rings === undefined) return ['sidecars or hosts'];
+    log(`WARNING: Gateways of 0.4.0 filter again if they restart, and report no sidecars or hosts. ${SIDECAR_ADVICE}`);
   const first = gateways.find(({ ready }) => ready);
   const unlowered: string[] = [];
   for (const { ring, otherStage } of rings.flatMap(({ status }) => readStatus(status) ?? [])) {
@@ -88,7 +94,7 @@ async function lowerOtherFences(context: SwitchContext): Promise<readonly string
     if (!first || printResult(await lowerRing(cluster, ring, gateways, first)) !== EXIT.ok)
       unlowered.push(`the sidecars or hosts of ${ring}`);
   }
-  if (unlowered.length > 0) log(advice);
+  if (unlowered.length > 0) log(SIDECAR_ADVICE);
   return unlowered;
 }
 
