@@ -24,6 +24,8 @@ const SERF_RINGS = RINGS.filter(({ app }) => app === 'serf');
 const [SERF, CONTROL] = SERF_RINGS as [Ring, Ring];
 /** Serf declares a member dead well within this time. */
 const WATCH_MS = 20_000;
+/** Until then, the kernel retransmits a join that was dropped, and the member rejoins without a restart. */
+const RETRANSMITS_END_MS = 130_000;
 const MEMBER_LABEL_PATCH = '{"spec":{"template":{"metadata":{"labels":{"app.kubernetes.io/part-of":"memberlist"}}}}}';
 const RETIRED = /did not see the switch.*\n {2}kubectl delete pod -n ringfence ringfence-\w+ ringfence-\w+\n/;
 
@@ -49,6 +51,8 @@ t.test('off', { skip: requireNodes() }, async (t) => {
 
   await play('gateways that have lost the API server', SIZE, async (t) => {
     await blockApiServer(cluster);
+    // An open watch still delivers events, until its next keep-alive probe is reset.
+    await sleep(WATCH_MS);
     matches(t, await turnOff(t, cluster), RETIRED);
     t.equal(await gateways.podsWithRules(cluster), 0);
     await unblockApiServer(cluster);
@@ -80,12 +84,12 @@ t.test('off names the member that only a restart helps', { skip: requireNodes() 
   await sleep(WATCH_MS);
   await scene(t, cluster, { size: SIZE, isQuiet: true }, async () => {
     await crashLoopGateways(cluster);
-    await deletePods(cluster, ['dskit-1']);
+    await deletePods(cluster, ['dskit-1', 'control-dskit-1']);
     await untilPods(cluster, RINGS.length * SIZE);
-    await sleep(WATCH_MS);
+    await sleep(RETRANSMITS_END_MS);
     const [, restart] = /still cut off.*\n {2}(.*)\n/.exec(await turnOff(t, cluster)) ?? [];
     t.equal(restart, `kubectl delete pod -n ${NAMESPACE} dskit-1`);
-    await deletePods(cluster, ['dskit-1']);
+    await deletePods(cluster, ['dskit-1', 'control-dskit-1']);
   });
 });
 
