@@ -16,7 +16,7 @@ import { setTransparent } from '../sockets.ts';
 import { type Family, markSocket, SOCK_DGRAM, SOCK_RAW, SOCK_STREAM, type Syscalls } from '../syscalls.ts';
 import { markText } from './layout.ts';
 import { neighbourOf, type OwnAddress, ownAddresses, PortWatch } from './port-watch.ts';
-import { LOOPBACK, mtuOf, TEST_ADDRESSES } from './self-test.ts';
+import { LOOPBACK, mtuOf, TEST_ADDRESSES, type TestProblem } from './self-test.ts';
 import { IPPROTO_TCP, sendSynProbe } from './syn-probe.ts';
 
 /**
@@ -51,7 +51,7 @@ export interface ProofOptions extends Pick<TransparentOptions, 'port' | 'proxyPo
    * Runs the fence's self-test, which checks that the rules deliver an intercepted datagram to the fence. The result
    * maps each IP family that failed to a description of the problem.
    */
-  selfTest(): Promise<ReadonlyMap<Family, string>>;
+  selfTest(): Promise<ReadonlyMap<Family, TestProblem>>;
 }
 
 interface Probe {
@@ -76,8 +76,22 @@ export async function proveRules(options: ProofOptions): Promise<string | undefi
   if (misrouted !== undefined) return misrouted;
   const lost = await findLostProbe(options, addresses);
   if (lost !== undefined) return lost;
-  const problems = await options.selfTest();
-  return addresses.flatMap(({ family }) => inFamily(family, problems.get(family)))[0];
+  return selfTestProblem(
+    await options.selfTest(),
+    addresses.map(({ family }) => family),
+  );
+}
+
+/** Returns the first problem in one of `families`. Throws if there is none, but one of them could not be tested. */
+export function selfTestProblem(
+  problems: ReadonlyMap<Family, TestProblem>,
+  families: readonly Family[],
+): string | undefined {
+  const relevant = [...problems].filter(([family]) => families.includes(family));
+  for (const [family, { kind, reason }] of relevant) if (kind === 'broken') return `IPv${family}: ${reason}`;
+  const [, untested] = relevant[0] ?? [];
+  if (untested !== undefined) throw new Error(untested.reason);
+  return undefined;
 }
 
 /**

@@ -30,9 +30,6 @@ const FENCE_BYTES = 16;
  */
 export const RESENDS_MAX = 64;
 
-/** The start of a problem that says nothing about the rules, such as a lack of file descriptors. */
-const NOT_TESTED = 'the rules cannot be tested: ';
-
 /** Returns a function that generates a new nonce for each test of one fence. */
 export function createNonces(): () => Uint8Array {
   const fence = randomFillSync(Buffer.alloc(FENCE_BYTES));
@@ -45,22 +42,30 @@ export function createNonces(): () => Uint8Array {
   };
 }
 
+export interface TestProblem {
+  /** `untested` says nothing about the rules. Its cause is, for example, a lack of file descriptors. */
+  readonly kind: 'broken' | 'untested';
+  readonly reason: string;
+}
+
+export const NOT_ARRIVED: TestProblem = { kind: 'broken', reason: 'intercepted traffic does not arrive' };
+
 /** The result of a test for one family. Either its datagram came back, or `problem` explains why it did not. */
 export interface TestResult {
   readonly family: 4 | 6;
   readonly nonce: Uint8Array;
-  readonly problem?: string;
+  readonly problem?: TestProblem;
 }
 
 /** Runs the tests of one fence, in the engine thread. */
 export class SelfTests {
-  readonly #send: (family: 4 | 6, nonce: Uint8Array) => string | undefined;
+  readonly #send: (family: 4 | 6, nonce: Uint8Array) => TestProblem | undefined;
   readonly #tell: (result: TestResult) => void;
   #latest: Uint8Array | undefined;
   #resends = 0;
 
   /** `send` sends a test datagram (sendSelfTest). `tell` receives each result. */
-  constructor(send: (family: 4 | 6, nonce: Uint8Array) => string | undefined, tell: (result: TestResult) => void) {
+  constructor(send: (family: 4 | 6, nonce: Uint8Array) => TestProblem | undefined, tell: (result: TestResult) => void) {
     this.#send = send;
     this.#tell = tell;
   }
@@ -97,7 +102,7 @@ export class SelfTests {
 }
 
 /** Sends a test datagram. If it is already certain that the datagram cannot come back, returns the reason. */
-export function sendSelfTest(calls: Syscalls, family: 4 | 6, port: number, nonce: Uint8Array): string | undefined {
+export function sendSelfTest(calls: Syscalls, family: 4 | 6, port: number, nonce: Uint8Array): TestProblem | undefined {
   const address = parseAddress(TEST_ADDRESSES[family]) as Uint8Array;
   const to = sockaddr(address, port);
   let fd = -1;
@@ -107,25 +112,25 @@ export function sendSelfTest(calls: Syscalls, family: 4 | 6, port: number, nonce
     // with lo's. The test datagram cannot check the routing, because its socket is bound to lo whatever the routing
     // rules say.
     if (mtuOf(calls, family, to, calls.marks.toFence) !== reference)
-      return `the routing rule for fwmark ${markText(calls.marks.toFence)} is missing`;
+      return { kind: 'broken', reason: `the routing rule for fwmark ${markText(calls.marks.toFence)} is missing` };
     fd = calls.socket(family, SOCK_DGRAM);
     calls.setBytes(fd, SOL_SOCKET, SO_BINDTODEVICE, Buffer.from('lo\0'));
     markSocket(calls, fd, calls.marks.toFence);
     return calls.sendto(fd, nonce, nonce.length, to) < 0
-      ? `the test datagram was refused: ${calls.errno()}`
+      ? { kind: 'broken', reason: `the test datagram was refused: ${calls.errno()}` }
       : undefined;
   } catch (error) {
-    return `${NOT_TESTED}${(error as Error).message}`;
+    return { kind: 'untested', reason: (error as Error).message };
   } finally {
     if (fd >= 0) calls.close(fd);
   }
 }
 
 /** Returns a failed test's problem as a reason why the fence is not ready. */
-export function whyNotReady(family: 4 | 6, problem: string): string {
+export function whyNotReady(family: 4 | 6, { kind, reason }: TestProblem): string {
   const rules = `the nftables or routing rules for IPv${family}`;
-  if (problem.startsWith(NOT_TESTED)) return `${rules} cannot be tested: ${problem.slice(NOT_TESTED.length)}`;
-  return `${rules} are not in place: ${problem} (\`ringfence intercept\` installs them)`;
+  if (kind === 'untested') return `${rules} cannot be tested: ${reason}`;
+  return `${rules} are not in place: ${reason} (\`ringfence intercept\` installs them)`;
 }
 
 /**

@@ -17,7 +17,7 @@ import {
   StartError,
   type UnclearPeer,
 } from '../../contract.ts';
-import { createNonces } from '../kernel/self-test.ts';
+import { createNonces, type TestProblem } from '../kernel/self-test.ts';
 import type { Family } from '../syscalls.ts';
 import { catchUpWithPods, type PodUpdates } from './catch-up.ts';
 import type { EngineFenceStart, FromFence, FromWorker, ToFence, ToWorker } from './messages.ts';
@@ -136,7 +136,7 @@ const RULES_TIMEOUT_MS = 1_000;
 const NOTHING_CUT: Cut = { streams: 0, sessions: 0 };
 
 /** The problem with the kernel rules of each IP family. A family whose rules work has no entry. */
-type RuleProblems = ReadonlyMap<Family, string>;
+type RuleProblems = ReadonlyMap<Family, TestProblem>;
 
 /** The main thread's handle on a fence in the engine thread. */
 export class EngineFence {
@@ -303,7 +303,7 @@ export class EngineFence {
   #test(families: readonly Family[]): Promise<RuleProblems> {
     const nonce = this.#nonces();
     const waiting = new Set(families);
-    const problems = new Map<Family, string>();
+    const problems = new Map<Family, TestProblem>();
     const timer = setTimeout(() => this.#post({ type: 'self_test_overdue', nonce }), SELF_TEST_OVERDUE_MS);
     return new Promise((resolve) => {
       const listener = (message: FromFence) => {

@@ -11,7 +11,7 @@ import type { FenceContext } from '../../contract.ts';
 import type { FloodGuard } from '../../flood/guard.ts';
 import { refuseUnread } from '../../judge.ts';
 import { createPacketGate, type PacketGate } from '../../packets.ts';
-import { NONCE_BYTES, SelfTests, sendSelfTest, TEST_ADDRESSES } from '../kernel/self-test.ts';
+import { NONCE_BYTES, NOT_ARRIVED, SelfTests, sendSelfTest, TEST_ADDRESSES } from '../kernel/self-test.ts';
 import { openPacketSocket, takeNetRaw } from '../sockets.ts';
 import { EPOLLIN, type Family, IP_RECVORIGDSTADDR, IPV6_RECVORIGDSTADDR, SOL_IP, SOL_IPV6 } from '../syscalls.ts';
 import type { WorkerFence } from '../thread/worker-fence.ts';
@@ -98,7 +98,7 @@ export function openPackets(fence: WorkerFence): OpenPackets {
     endSelfTest(nonce) {
       for (const [family, read] of readers) {
         read();
-        const missing = backlogged.has(family) ? {} : { problem: 'intercepted traffic does not arrive' };
+        const missing = backlogged.has(family) ? {} : { problem: NOT_ARRIVED };
         fence.post({ type: 'self_test', family, nonce, ...missing });
       }
     },

@@ -2,13 +2,16 @@
 
 import { MessageChannel } from 'node:worker_threads';
 import t from 'tap';
+import { selfTestProblem } from '../../../../src/proxy/transparent/kernel/proof.ts';
 import {
   createNonces,
   NONCE_BYTES,
+  NOT_ARRIVED,
   RESENDS_MAX,
   SelfTests,
   sendSelfTest,
   TEST_ADDRESSES,
+  type TestProblem,
   type TestResult,
   whyNotReady,
 } from '../../../../src/proxy/transparent/kernel/self-test.ts';
@@ -60,15 +63,15 @@ t.test("rules are not said to be missing because the engine's thread stands stil
   const nonce = nonces[0] as Uint8Array;
   // As the thread answers when it goes on: the datagram that came back, then the end of the overdue test.
   fence.take({ type: 'self_test', family: 4, nonce });
-  for (const family of FAMILIES) fence.take({ type: 'self_test', family, nonce, problem: 'missing' });
-  t.strictSame([...(await testing)], [[6, 'missing']]);
+  for (const family of FAMILIES) fence.take({ type: 'self_test', family, nonce, problem: NOT_ARRIVED });
+  t.strictSame([...(await testing)], [[6, NOT_ARRIVED]]);
 });
 
 t.test('a late datagram proves nothing, and is not taken for gossip of an outsider', async (t) => {
   const { fence, nonces } = mainThread();
   const tell = (result: TestResult) => fence.take({ type: 'self_test', ...result });
   const first = fence.selfTest(FAMILIES);
-  for (const family of FAMILIES) tell({ family, nonce: nonces[0] as Uint8Array, problem: 'late' });
+  for (const family of FAMILIES) tell({ family, nonce: nonces[0] as Uint8Array, problem: NOT_ARRIVED });
   t.strictSame([...(await first).keys()], FAMILIES);
 
   const told: TestResult[] = [];
@@ -91,8 +94,8 @@ t.test('a late datagram proves nothing, and is not taken for gossip of an outsid
   comesBack(nonces[0]);
   t.strictSame(rejected(made.reading()), {}, 'nothing is rejected, and nobody warned');
   for (const result of told.splice(0)) tell(result);
-  for (const family of FAMILIES) tell({ family, nonce: nonces[1] as Uint8Array, problem: 'gone' });
-  t.strictSame([...(await second).values()], ['gone', 'gone'], 'the rules may have gone since');
+  for (const family of FAMILIES) tell({ family, nonce: nonces[1] as Uint8Array, problem: NOT_ARRIVED });
+  t.strictSame([...(await second).values()], [NOT_ARRIVED, NOT_ARRIVED], 'the rules may have gone since');
 
   const third = fence.selfTest(FAMILIES);
   tests.begin(FAMILIES, nonces[2] as Uint8Array);
@@ -139,10 +142,17 @@ t.test('a test that cannot run does not blame the rules', async (t) => {
   const socket = () => {
     throw new SystemError('socket', 'EMFILE');
   };
-  const problem = sendSelfTest({ socket } as unknown as Syscalls, 4, 7946, createNonces()());
-  t.equal(whyNotReady(4, `${problem}`), 'the nftables or routing rules for IPv4 cannot be tested: socket: EMFILE');
+  const problem = sendSelfTest({ socket } as unknown as Syscalls, 4, 7946, createNonces()()) as TestProblem;
+  t.equal(whyNotReady(4, problem), 'the nftables or routing rules for IPv4 cannot be tested: socket: EMFILE');
   t.equal(
-    whyNotReady(6, 'intercepted traffic does not arrive'),
+    whyNotReady(6, NOT_ARRIVED),
     'the nftables or routing rules for IPv6 are not in place: intercepted traffic does not arrive (`ringfence intercept` installs them)',
   );
+  const problems = new Map([
+    [4, problem],
+    [6, NOT_ARRIVED],
+  ] as const);
+  t.throws(() => selfTestProblem(problems, [4]), /EMFILE/, 'a gateway does not remove the fence for it');
+  t.equal(selfTestProblem(problems, [4, 6]), 'IPv6: intercepted traffic does not arrive');
+  t.equal(selfTestProblem(problems, []), undefined);
 });
