@@ -7,7 +7,6 @@ import { groups } from '../../base/process/group-by.ts';
 import { isRecord, parseJson } from '../../base/process/json.ts';
 import type { ListedInstance } from '../../control/ring/orphans.ts';
 import { hostOf } from '../../core/gossip/gossip.ts';
-import { canonicalAddress } from '../../core/policy/admission.ts';
 import {
   OWNER_DELETED,
   PARTITION_RING_CODEC,
@@ -19,6 +18,7 @@ import {
 import { INSTANCE_STATES, RING_CODEC } from '../../core/protocol/dskit-ring.ts';
 import { RING_ENTRIES_MAX } from '../../core/protocol/limits.ts';
 import { fieldsOf, listOf, textOf } from '../../inputs/kubernetes/fields.ts';
+import { readAddress } from '../../inputs/kubernetes/pod.ts';
 
 /** A member that another member lists as alive. */
 export interface ListedMember {
@@ -223,7 +223,7 @@ function readList(
   const members: ListedMember[] = [];
   for (const one of list) {
     const [name, host, port] = partsOf(fieldsOf(one));
-    const address = typeof host === 'string' ? canonicalAddress(host) : undefined;
+    const [address] = readAddress(host);
     // Reject the whole list if any entry is unparsable, because that entry could be the foreign member.
     if (typeof name !== 'string' || address === undefined || typeof port !== 'number') return undefined;
     members.push({ name, address, port });

@@ -1,7 +1,7 @@
 /** Watches Services that have a ClusterIP and a selector, because an app may join its ring through such a Service. */
-import { canonicalAddress } from '../../core/policy/admission.ts';
-import { fieldsOf, listOf, textOf, textsOf } from './fields.ts';
+import { fieldsOf, listOf, textsOf } from './fields.ts';
 import { createNamespacedWatch, pathsIn } from './namespaced-watch.ts';
+import { readAddress } from './pod.ts';
 import type { Collection, Watch, WatchOptions } from './watch.ts';
 
 export interface Service {
@@ -44,7 +44,7 @@ export function readService(object: unknown): Service | undefined {
   if (typeof uid !== 'string' || typeof namespace !== 'string' || typeof name !== 'string') return undefined;
   const { clusterIP, clusterIPs, selector: labels, ports } = fieldsOf(spec);
   const selector = textsOf(labels);
-  const addresses = [clusterIP, ...listOf(clusterIPs)].flatMap((text) => canonicalAddress(textOf(text)) ?? []);
+  const addresses = [clusterIP, ...listOf(clusterIPs)].flatMap(readAddress);
   if (addresses.length === 0 || Object.keys(selector).length === 0)
     return { uid, namespace, name, addresses: [], selector: {}, ports: [] };
   return { uid, namespace, name, addresses: [...new Set(addresses)], selector, ports: listOf(ports).flatMap(readPort) };

@@ -82,9 +82,11 @@ export async function startDnsServer(): Promise<DnsServer> {
   };
 }
 
+const LISTEN_ATTEMPTS = 20;
+
 /** The kernel chooses a free TCP port, but another test may use the UDP port with that number. */
 async function listenWithUdp(tcp: Server): Promise<{ readonly udp: UdpSocket; readonly port: number }> {
-  for (;;) {
+  for (let attempt = 1; ; attempt++) {
     await once(tcp.listen(0, '127.0.0.1'), 'listening');
     const { port } = tcp.address() as AddressInfo;
     const udp = createSocket('udp4');
@@ -94,7 +96,7 @@ async function listenWithUdp(tcp: Server): Promise<{ readonly udp: UdpSocket; re
     } catch (error) {
       udp.close();
       await once(tcp.close(), 'close');
-      if ((error as NodeJS.ErrnoException).code !== 'EADDRINUSE') throw error;
+      if ((error as NodeJS.ErrnoException).code !== 'EADDRINUSE' || attempt === LISTEN_ATTEMPTS) throw error;
     }
   }
 }
