@@ -5,7 +5,8 @@ import { SYSTEM_CLOCK } from '../src/base/process/clock.ts';
 import { createApi } from '../src/inputs/kubernetes/api.ts';
 import { waitUntil } from '../test/kubernetes/rig/nodes/cluster.ts';
 import { type PlayedCluster, startPlayedCluster } from '../test/kubernetes/rig/played-cluster.ts';
-import { buildRelease, copyDist, type Dist, RELEASED } from '../test/lab/dist.ts';
+import { type Dist, RELEASED } from '../test/lab/dist.ts';
+import { BUILDS, copyOf } from './builds.ts';
 import { chartPod } from './chart-pod.ts';
 import { sleep } from './processes.ts';
 import { figure, ratio, type Section } from './section.ts';
@@ -23,7 +24,7 @@ counts its connections and what it downloads, with TLS. There is no Lease, so it
   columns: ['gateway', RELEASED, `gateway ÷ ${RELEASED}`],
   async measure(addRow) {
     const teardowns: (() => unknown)[] = [];
-    const builds = [copyDist(), buildRelease(RELEASED)];
+    const builds = BUILDS.map(copyOf);
     try {
       const cluster = await startPlayedCluster({ teardown: (end) => void teardowns.unshift(end) }, ['Lease']);
       const compare = (name: string, of: keyof Traffic, settings = {}) =>
@@ -43,7 +44,6 @@ counts its connections and what it downloads, with TLS. There is no Lease, so it
       }
     } finally {
       for (const end of teardowns) await end();
-      for (const build of builds) build.remove();
     }
   },
 };

@@ -6,7 +6,8 @@ import { createServer, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { answer, hashRing, type Page, ring } from '../test/commands/check/played-cluster.ts';
-import { buildRelease, copyDist, type Dist, RELEASED } from '../test/lab/dist.ts';
+import { type Dist, RELEASED } from '../test/lab/dist.ts';
+import { BUILDS, copyOf } from './builds.ts';
 import { chartPod } from './chart-pod.ts';
 import { figure, type Section } from './section.ts';
 
@@ -26,8 +27,7 @@ export const CHECK: Section = {
     `A mock API server takes ${REQUEST_MS} ms for each request. The cluster has ${RINGS} healthy rings of ${RING_SIZE}, and its other pods do not gossip. The command runs through kubectl, and should exit with 0.`,
   columns: ['seconds', 'exit code', `seconds in ${RELEASED}`, `exit code in ${RELEASED}`],
   async measure(addRow) {
-    const builds = [copyDist(), buildRelease(RELEASED)];
-    for (const { remove } of builds) process.once('exit', remove);
+    const builds = BUILDS.map(copyOf);
     for (const pods of [5_000, 50_000, 80_000]) {
       await addRow(`among ${pods.toLocaleString('en-US')} pods`, async () => {
         const server = await serveCluster(pods);

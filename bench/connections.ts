@@ -1,12 +1,13 @@
 /** How many of dskit's connections, and how much bulk, each proxy carries. */
+import { RELEASED } from '../test/lab/dist.ts';
 import type { Host, Lab } from '../test/lab/lab.ts';
 import { BULK_BYTES, dskitPackets, type Payloads, pushPullHead, pushPulls } from './payloads.ts';
 import { CORES, native, proxyCpuMs, sleep, start } from './processes.ts';
-import { besideNginx, inRounds, type Round } from './rounds.ts';
+import { comparedCells, inRounds, RATIO_COLUMNS, type Round } from './rounds.ts';
 import { figure, median, type Pace, type Section, withSpread } from './section.ts';
 import { type Arm, addSender, inLab, openArm, type ProxyName, SENDER, SENDERS } from './stand.ts';
 
-const PROXIES = ['fence', 'gateway', 'nginx', 'haproxy', 'c'] as const;
+const PROXIES = ['fence', 'released', 'gateway', 'nginx', 'haproxy', 'c'] as const;
 const SAMPLE_MS = 1_200;
 /** A fence closes the sender's side of a dskit packet without waiting for the app, so the last packets arrive after the load has ended. */
 const ARRIVAL_MS = 50;
@@ -57,15 +58,15 @@ which fences must have taken the label.
 
 A rate is what reached the app under full load, divided by the time that the proxy ran. The figures are medians of ${rounds} rounds in which the proxies take turns.
 A ratio is the median of the rounds' ratios, with the lowest and the highest.`,
-  columns: ['fence', 'gateway', 'nginx', 'haproxy', 'C', 'fence ÷ nginx'],
+  columns: ['fence', RELEASED, 'gateway', 'nginx', 'haproxy', 'C', ...RATIO_COLUMNS],
   async measure(addRow, pace) {
     for (const load of LOADS)
-      await addRow(load.name, async () => besideNginx(await inLab((lab) => measureLoad(lab, load, pace)), PROXIES));
+      await addRow(load.name, async () => comparedCells(await inLab((lab) => measureLoad(lab, load, pace)), PROXIES));
   },
 };
 
 /** V8 compiles each process differently, so one pair is not enough. */
-const GATEWAY_PAIRS = 6;
+const GATEWAY_PAIRS = 4;
 
 export const SECCOMP_FILTER: Section = {
   title: 'The seccomp filter',

@@ -1,13 +1,14 @@
 /** How many datagrams each proxy forwards, and how long it delays one. */
+import { RELEASED } from '../test/lab/dist.ts';
 import type { Host, Lab } from '../test/lab/lab.ts';
 import { gossipPacket, type Packet } from './payloads.ts';
 import { CORES, native, type Program, proxyCpuMs, sleep, start } from './processes.ts';
-import { besideNginx, inRounds, type Round } from './rounds.ts';
+import { comparedCells, inRounds, RATIO_COLUMNS, type Round } from './rounds.ts';
 import type { AddRow, Pace, Section } from './section.ts';
 import { type Arm, addSender, inLab, openArm, type ProxyName, SENDER } from './stand.ts';
 
-const RATE_PROXIES = ['fence', 'nginx', 'c'] as const;
-const PROXIES = ['fence', 'gateway', 'nginx', 'c'] as const;
+const RATE_PROXIES = ['fence', 'released', 'nginx', 'c'] as const;
+const PROXIES = ['fence', 'released', 'gateway', 'nginx', 'c'] as const;
 const WARM_MS = 300;
 const SAMPLE_MS = 1_000;
 /** V8 has compiled the data path after so many datagrams. */
@@ -24,14 +25,14 @@ export const DATAGRAMS: Section = {
     `Gossip of 200 B, set up and counted as the connections are. The app compares every datagram. A round trip goes to the app and back, ${TRIPS.rate} times a second;
 a round has ${TRIPS_PER_ROUND} of them for each proxy, and there are ${rounds} rounds, after ${TRIPS.stay * WARM_TURNS} round trips of warm-up. V8 is still compiling during these
 rounds, on the proxy's core, so the last row shows the next ${rounds} rounds. For round trips, lower is better.`,
-  columns: ['fence', 'gateway', 'nginx', 'C', 'no proxy', 'fence ÷ nginx'],
+  columns: ['fence', RELEASED, 'gateway', 'nginx', 'C', 'no proxy', ...RATIO_COLUMNS],
   async measure(addRow, pace) {
     await inLab((lab) => measureRates(lab, addRow, pace));
     await inLab((lab) => measureTrips(lab, addRow, pace));
   },
 };
 
-const cellsOf = (rounds: readonly Round[]): readonly string[] => besideNginx(rounds, [...PROXIES, 'none']);
+const cellsOf = (rounds: readonly Round[]): readonly string[] => comparedCells(rounds, [...PROXIES, 'none']);
 
 async function measureRates(lab: Lab, addRow: AddRow, { rounds }: Pace): Promise<void> {
   const [sender, packet] = [addSender(lab), gossipPacket()];

@@ -1,13 +1,14 @@
 /** What sidecars and gateways cost in a ring of real dskit members, as Tempo, Loki and Mimir run them. */
 
 import { buildDskitPod } from '../test/interop/build.ts';
-import { buildRelease, type Dist, RELEASED } from '../test/lab/dist.ts';
+import { type Dist, RELEASED } from '../test/lab/dist.ts';
 import type { LabDns } from '../test/lab/dns.ts';
 import { startFence } from '../test/lab/fence.ts';
 import type { LabPod } from '../test/lab/gateway.ts';
 import { fetchIn } from '../test/lab/http.ts';
 import type { Host, Lab } from '../test/lab/lab.ts';
 import { parseMetrics, sumMetric } from '../test/lab/metrics.ts';
+import { BUILDS, copyOf, forBothBuilds, rowName } from './builds.ts';
 import { CORES, pin, sleep, type Usage, usageOver } from './processes.ts';
 import { megabytes, type Pace, percent, ratio, type Section, withSpread } from './section.ts';
 import { fenceConfig, GOSSIP_PORT, guard, inLab, OTHER_PORT, openDns, openGateway, startOtherProxy } from './stand.ts';
@@ -62,31 +63,31 @@ export const DSKIT_RELEASES: Section = {
     `The same ring, in which every second fence runs ${RELEASED}. The ratios are the median and range of ${COMPARED_WINDOWS} windows.`,
   columns: ['fence ÷ member', `fence ÷ member in ${RELEASED}`, 'the first ÷ the second'],
   async measure(addRow, pace) {
-    await addRow(`a dskit ring of ${MEMBERS}`, async () => {
-      const released = buildRelease(RELEASED);
-      const windows = await inLab((lab) => compareReleases(lab, released, pace)).finally(() => released.remove());
-      return [
-        withSpread(
-          windows.map(({ current }) => current),
-          ratio,
-        ),
-        withSpread(
-          windows.map(({ earlier }) => earlier),
-          ratio,
-        ),
-        withSpread(
-          windows.map(({ current, earlier }) => current / earlier),
-          (value) => value.toFixed(3),
-        ),
-      ];
-    });
+    for (const { name, transparent } of VARIANTS)
+      await addRow(`a dskit ring of ${MEMBERS}, ${name}`, async () => {
+        const windows = await inLab((lab) => compareReleases(lab, transparent, pace));
+        return [
+          withSpread(
+            windows.map(({ current }) => current),
+            ratio,
+          ),
+          withSpread(
+            windows.map(({ earlier }) => earlier),
+            ratio,
+          ),
+          withSpread(
+            windows.map(({ current, earlier }) => current / earlier),
+            (value) => value.toFixed(3),
+          ),
+        ];
+      });
   },
 };
 
 export const DSKIT_GATEWAYS: Section = {
   title: 'Gateways in a dskit ring',
   method: () =>
-    `The same ring, with ${FEW_PODS} of its pods behind one gateway and ${MANY_PODS} behind another. Both are measured at the same time.`,
+    `The same ring, with ${FEW_PODS} of its pods behind one gateway and ${MANY_PODS} behind another. A second ring runs ${RELEASED}. All four gateways are measured at the same time.`,
   columns: [
     ...[`gateway of ${FEW_PODS}`, `gateway of ${MANY_PODS}`, 'a member'],
     ...[`for each pod, ${MANY_PODS} ÷ ${FEW_PODS}`, 'each further pod'],
@@ -94,15 +95,19 @@ export const DSKIT_GATEWAYS: Section = {
   ],
   async measure(addRow, pace) {
     for (const { name, transparent } of VARIANTS) {
-      await addRow(`dskit pods, ${name}`, async () => {
-        const { few, many, member } = await inLab((lab) => measureGateways(lab, transparent, pace));
-        return [
-          ...[percent(few.cpu), percent(many.cpu), percent(member.cpu)],
-          ratio(many.cpu / MANY_PODS / (few.cpu / FEW_PODS)),
-          percent((many.cpu - few.cpu) / (MANY_PODS - FEW_PODS)),
-          ...[megabytes(few.mb), megabytes(many.mb)],
-        ];
-      });
+      const usages = await forBothBuilds((build) =>
+        inLab((lab) => measureGateways(lab, copyOf(build), transparent, pace)),
+      );
+      for (const build of BUILDS)
+        await addRow(rowName(`dskit pods, ${name}`, build), async () => {
+          const { few, many, member } = usages[build];
+          return [
+            ...[percent(few.cpu), percent(many.cpu), percent(member.cpu)],
+            ratio(many.cpu / MANY_PODS / (few.cpu / FEW_PODS)),
+            percent((many.cpu - few.cpu) / (MANY_PODS - FEW_PODS)),
+            ...[megabytes(few.mb), megabytes(many.mb)],
+          ];
+        });
     }
   },
 };
@@ -115,14 +120,13 @@ async function measureSidecars(
   pace: Pace,
 ): Promise<Record<'fence' | 'member', Usage>> {
   const hosts = addHosts(lab);
-  const fence = await startSidecars(await openDns(lab), hosts, transparent);
+  const fence = await startSidecars(await openDns(lab), hosts, transparent, [copyOf('current')]);
   const member = await startMembers(hosts);
-  return measureRing(
-    hosts,
-    'kernelPath' in transparent ? hosts.map((host) => ({ host, fences: 1 })) : [],
-    { fence, member },
-    pace,
-  );
+  return measureRing(hosts, sidecarsWithKernelPath(hosts, transparent), { fence, member }, pace);
+}
+
+function sidecarsWithKernelPath(hosts: readonly Host[], transparent: Transparent): readonly FenceProcess[] {
+  return 'kernelPath' in transparent ? hosts.map((host) => ({ host, fences: 1 })) : [];
 }
 
 /** The members keep their settings, so a rule redirects their peers' connections to nginx. */
@@ -150,18 +154,21 @@ async function measureNginx(lab: Lab, pace: Pace): Promise<Record<'fence' | 'mem
 /** Returns `fence ÷ member` of both builds, for each window. */
 async function compareReleases(
   lab: Lab,
-  released: Dist,
+  transparent: Transparent,
   pace: Pace,
 ): Promise<readonly Record<'current' | 'earlier', number>[]> {
   const hosts = addHosts(lab);
   const even = (pids: readonly number[]) => pids.filter((_, i) => i % 2 === 0);
   const odd = (pids: readonly number[]) => pids.filter((_, i) => i % 2 === 1);
-  const fences = await startSidecars(await openDns(lab), hosts, {}, (i) => (i % 2 === 1 ? released : undefined));
+  const fences = await startSidecars(await openDns(lab), hosts, transparent, BUILDS.map(copyOf));
   const members = await startMembers(hosts);
   const processes = { current: even(fences), ofCurrent: even(members), earlier: odd(fences), ofEarlier: odd(members) };
   const windows = [];
   for (let i = 0; i < COMPARED_WINDOWS; i++) {
-    const usage = await measureRing(hosts, [], processes, { ...pace, settleMs: i === 0 ? pace.settleMs : 0 });
+    const usage = await measureRing(hosts, sidecarsWithKernelPath(hosts, transparent), processes, {
+      ...pace,
+      settleMs: i === 0 ? pace.settleMs : 0,
+    });
     windows.push({
       current: usage.current.cpu / usage.ofCurrent.cpu,
       earlier: usage.earlier.cpu / usage.ofEarlier.cpu,
@@ -172,6 +179,7 @@ async function compareReleases(
 
 async function measureGateways(
   lab: Lab,
+  dist: Dist,
   transparent: Transparent,
   pace: Pace,
 ): Promise<Record<'few' | 'many' | 'member', Usage>> {
@@ -184,7 +192,7 @@ async function measureGateways(
     node: i < FEW_PODS ? 'few' : 'many',
   }));
   const startOn = async (node: string): Promise<readonly number[]> => {
-    const gateway = await openGateway(lab, { transparent }, node);
+    const gateway = await openGateway(lab, dist, { transparent }, node);
     await guard(gateway, pods, node);
     return [gateway.process().pid];
   };
@@ -218,12 +226,12 @@ function addHosts(lab: Lab): readonly Host[] {
   return Array.from({ length: MEMBERS }, (_, i) => lab.addHost(`member-${i}`));
 }
 
-/** Starts a fence on each host, which finds the others in DNS and may ask their admin APIs. Returns the process ids. */
+/** Starts a fence on each host, which finds the others in DNS and may ask their admin APIs. The hosts use `dists` in turn. Returns the process ids. */
 export async function startSidecars(
   dns: LabDns,
   hosts: readonly Host[],
   transparent: object,
-  buildAt: (index: number) => Dist | undefined = () => undefined,
+  dists: readonly Dist[],
 ): Promise<readonly number[]> {
   const name = `${hosts[0]?.name}.test`;
   dns.set(
@@ -237,9 +245,8 @@ export async function startSidecars(
   const fences = [];
   const options = { until: 'spawned' } as const;
   for (const [i, host] of hosts.entries()) {
-    const build = buildAt(i);
     dns.use(host);
-    fences.push(await (build === undefined ? host.fence(config, options) : startFence(host, build, config, options)));
+    fences.push(await startFence(host, dists[i % dists.length] as Dist, config, options));
   }
   for (const fence of fences) await fence.waitUntil('healthy');
   return fences.map((fence) => fence.process().pid);

@@ -1,11 +1,16 @@
 /** What a flood of foreign packets costs a fence, and how long a fence takes to start. */
+import { type Dist, RELEASED } from '../test/lab/dist.ts';
+import { startFence } from '../test/lab/fence.ts';
 import type { Host, Lab } from '../test/lab/lab.ts';
+import { copyOf } from './builds.ts';
 import { arrivedAt, openUdpArm, sendDatagrams, udpSinkArgs } from './datagrams.ts';
 import { FOREIGN_LABEL, gossipPacket } from './payloads.ts';
 import { CORES, costOver, native, sleep, start } from './processes.ts';
-import { figure, type Pace, percent, type Section, withSpread } from './section.ts';
-import { APP_UID, addSender, fenceConfig, GOSSIP_PORT, inLab } from './stand.ts';
+import { inRounds, type Round } from './rounds.ts';
+import { figure, type Pace, percent, ratio, type Section, withSpread } from './section.ts';
+import { APP_UID, type Arm, addSender, fenceConfig, GOSSIP_PORT, inLab } from './stand.ts';
 
+const PROXIES = ['fence', 'released'] as const;
 const FLOOD_RATE = 60_000;
 /** The flood guard is on and its code is compiled by then. */
 const GUARD_MS = 3_000;
@@ -15,38 +20,52 @@ const START_WAIT_MS = 30_000;
 export const FLOOD_AND_START: Section = {
   title: 'A flood, and a start',
   method: ({ rounds }) =>
-    `Medians of ${rounds} samples, with the lowest and the highest. The flood has another ring's label and comes from 16 addresses; none of it may reach the app.`,
-  columns: ['fence'],
+    `Medians of ${rounds} rounds in which the builds take turns, with the lowest and the highest. The flood has another ring's label and comes from 16 addresses; none of it may reach the app.`,
+  columns: ['fence', RELEASED, `fence ÷ ${RELEASED}`],
   async measure(addRow, pace) {
-    await addRow(`a flood of ${figure(FLOOD_RATE)} foreign packets a second`, async () => [
-      withSpread(await inLab((lab) => measureFlood(lab, pace)), percent),
-    ]);
-    await addRow('from the start of the process to the first datagram at the app, ms', () =>
-      inLab(async (lab) => {
-        const sender = addSender(lab);
-        const timesMs: number[] = [];
-        for (let i = 0; i < pace.rounds; i++) timesMs.push(await measureStart(lab.addHost(`start-${i}`), sender));
-        return [withSpread(timesMs, figure)];
-      }),
+    await addRow(`a flood of ${figure(FLOOD_RATE)} foreign packets a second`, async () =>
+      cellsOf(await inLab((lab) => measureFloods(lab, pace)), percent),
+    );
+    await addRow('from the start of the process to the first datagram at the app, ms', async () =>
+      cellsOf(await inLab((lab) => measureStarts(lab, pace)), figure),
     );
   },
 };
 
-async function measureFlood(lab: Lab, { rounds }: Pace): Promise<readonly number[]> {
-  const arm = await openUdpArm(lab, 'fence', gossipPacket());
-  const foreign = gossipPacket({ label: FOREIGN_LABEL });
-  await sendDatagrams(addSender(lab), arm.listen, foreign, { sources: 16, rate: FLOOD_RATE });
-  await sleep(GUARD_MS);
-  const shares: number[] = [];
-  for (let i = 0; i < rounds; i++) shares.push((await costOver(arm.pid, FLOOD_SAMPLE_MS)).cpu);
-  const arrived = await arrivedAt(arm);
-  if (arrived > 0) throw new Error(`${arrived} foreign datagrams reached the app`);
-  return shares;
+function cellsOf(rounds: readonly Round[], format: (value: number) => string): readonly string[] {
+  const ratios = rounds.map(({ fence = Number.NaN, released = Number.NaN }) => fence / released);
+  const valuesOf = (proxy: keyof Round) => rounds.flatMap((round) => round[proxy] ?? []);
+  return [...PROXIES.map((proxy) => withSpread(valuesOf(proxy), format)), withSpread(ratios, ratio)];
 }
 
-async function measureStart(host: Host, sender: Host): Promise<number> {
+async function measureFloods(lab: Lab, { rounds }: Pace): Promise<readonly Round[]> {
+  const [sender, foreign] = [addSender(lab), gossipPacket({ label: FOREIGN_LABEL })];
+  const arms: Arm[] = [];
+  for (const proxy of PROXIES) arms.push(await openUdpArm(lab, proxy, gossipPacket()));
+  return inRounds(arms, rounds, async (arm) => {
+    const flood = await sendDatagrams(sender, arm.listen, foreign, { sources: 16, rate: FLOOD_RATE });
+    await sleep(GUARD_MS);
+    const { cpu } = await costOver(arm.pid, FLOOD_SAMPLE_MS);
+    await flood.stop();
+    const arrived = await arrivedAt(arm);
+    if (arrived > 0) throw new Error(`${arrived} foreign datagrams reached the app`);
+    return cpu;
+  });
+}
+
+function measureStarts(lab: Lab, { rounds }: Pace): Promise<readonly Round[]> {
+  const sender = addSender(lab);
+  const arms = [
+    { proxy: 'fence', dist: copyOf('current') },
+    { proxy: 'released', dist: copyOf('released') },
+  ] as const;
+  let starts = 0;
+  return inRounds(arms, rounds, ({ dist }) => measureStart(lab.addHost(`start-${starts++}`), dist, sender));
+}
+
+async function measureStart(host: Host, dist: Dist, sender: Host): Promise<number> {
   const [packet, at] = [gossipPacket(), `${host.ipv4}:${GOSSIP_PORT}`];
-  const fence = await host.fence(fenceConfig(), { until: 'spawned' });
+  const fence = await startFence(host, dist, fenceConfig(), { until: 'spawned' });
   const spawnedMs = performance.now();
   // The kernel rules are installed by now, so no datagram gets past the fence.
   const sink = start(host, CORES.load, native('udp-sink'), udpSinkArgs(packet, true, at), APP_UID);
@@ -58,6 +77,7 @@ async function measureStart(host: Host, sender: Host): Promise<number> {
   }
   const tookMs = performance.now() - spawnedMs;
   await load.stop();
-  await fence.stop();
+  // After SIGTERM, the fence would wait for its app to exit.
+  await fence.kill9();
   return tookMs;
 }

@@ -1,7 +1,9 @@
 /** The CPU time that the kernel path adds to one of dskit's connections, beside what nginx adds. */
 import { readFileSync } from 'node:fs';
+import { RELEASED } from '../test/lab/dist.ts';
 import type { LabDns } from '../test/lab/dns.ts';
 import type { Host, Lab } from '../test/lab/lab.ts';
+import { BUILDS, type Build, copyOf } from './builds.ts';
 import { makeConnections, payloadFile } from './connections.ts';
 import { awaitKernelPath, startMembers, startSidecars } from './dskit-rings.ts';
 import { harmlessDskitPacket } from './payloads.ts';
@@ -18,8 +20,11 @@ import {
   widenPorts,
 } from './stand.ts';
 
-const WAYS = ['none', 'nginx', 'kernel'] as const;
+/** `current` and `released` are the kernel path of those builds. */
+const WAYS = ['none', 'nginx', ...BUILDS] as const;
 type Way = (typeof WAYS)[number];
+
+const isFenced = (way: Way): way is Build => way !== 'none' && way !== 'nginx';
 
 const AT_ONCE = 8;
 /** The fences see only a sample of the connections, so V8 takes longer to compile their data path. The other ways get one. */
@@ -28,7 +33,8 @@ const WARM_SAMPLES = 12;
 const ACCEPTED: Record<Way, readonly [number, number]> = {
   none: [0.98, 1.1],
   nginx: [1.96, 2.1],
-  kernel: [0.98, 1.25],
+  current: [0.98, 1.25],
+  released: [0.98, 1.25],
 };
 
 /** Two real members of a ring of their own. The load runs on the host of the first. */
@@ -48,8 +54,8 @@ export const KERNEL_PATH: Section = {
     `A program on the host of one real dskit member sends packets of 300 B to another, ${AT_ONCE} connections at a time. The CPU time of that program, both members and
 their proxies is added up, and the time without a proxy is taken off. nginx stands at the receiving end only. The kernel path needs a fence at both ends, so the
 ratio compares half of what it adds with nginx. Its time includes the connections that the fences sample. Proxies run on core 1, and the others on core 0.
-Medians of ${rounds} rounds in which the three take turns.`,
-  columns: ['no proxy', 'nginx adds', 'the kernel path adds at both ends', 'one end ÷ nginx'],
+Medians of ${rounds} rounds in which the four take turns.`,
+  columns: ['no proxy', 'nginx adds', 'the kernel path adds at both ends', `in ${RELEASED}`, 'one end ÷ nginx'],
   measure: (addRow, pace) =>
     addRow('CPU time for a dskit connection, µs', () => inLab((lab) => measureWays(lab, pace))),
 };
@@ -58,9 +64,14 @@ async function measureWays(lab: Lab, pace: Pace): Promise<readonly string[]> {
   const dns = await openDns(lab);
   const pairs: Pair[] = [];
   for (const way of WAYS) pairs.push(await openPair(lab, dns, way));
-  await awaitKernelPath(['kernel-sender', 'kernel-receiver'].map((name) => ({ host: lab.host(name), fences: 1 })));
+  await awaitKernelPath(
+    BUILDS.flatMap((build) => [`${build}-sender`, `${build}-receiver`]).map((name) => ({
+      host: lab.host(name),
+      fences: 1,
+    })),
+  );
   for (const pair of pairs) {
-    for (let i = 0; i < (pair.proxy === 'kernel' ? WARM_SAMPLES : 1); i++) await sample(pair);
+    for (let i = 0; i < (isFenced(pair.proxy) ? WARM_SAMPLES : 1); i++) await sample(pair);
   }
   const rounds = await inRounds(pairs, pace.rounds, async (pair) => {
     const { us, accepted } = await sample(pair);
@@ -75,7 +86,7 @@ async function measureWays(lab: Lab, pace: Pace): Promise<readonly string[]> {
     figure(median(rounds.flatMap(({ none }) => none ?? []))),
     ...WAYS.slice(1).map((way) => figure(median(rounds.map((round) => added(round, way))))),
     withSpread(
-      rounds.map((round) => added(round, 'kernel') / 2 / added(round, 'nginx')),
+      rounds.map((round) => added(round, 'current') / 2 / added(round, 'nginx')),
       ratio,
     ),
   ];
@@ -89,8 +100,8 @@ async function openPair(lab: Lab, dns: LabDns, way: Way): Promise<Pair> {
   const proxies: number[] = [];
   hosts.forEach(widenPorts);
   if (way === 'nginx') proxies.push(await startOtherProxy(lab, receiver, way, { protocol: 'tcp', listen, app }));
-  if (way === 'kernel') {
-    proxies.push(...(await startSidecars(dns, hosts, { kernelPath: true })));
+  if (isFenced(way)) {
+    proxies.push(...(await startSidecars(dns, hosts, { kernelPath: true }, [copyOf(way)])));
     hosts.forEach(forgetEndedConnections);
   }
   const members = await startMembers(hosts);

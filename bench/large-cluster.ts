@@ -2,10 +2,11 @@
 import { readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { REWRITE_BYTES_PER_SECOND } from '../src/modes/gateway/pod-file-store.ts';
-import { buildRelease, copyDist, type Dist, RELEASED } from '../test/lab/dist.ts';
+import { type Dist, RELEASED } from '../test/lab/dist.ts';
 import { API_URL, installGateway, podManifest, runningStatus } from '../test/lab/gateway.ts';
 import { fetchIn } from '../test/lab/http.ts';
 import type { Lab } from '../test/lab/lab.ts';
+import { BUILDS, copyOf, forBothBuilds, rowName } from './builds.ts';
 import { memoryMb, sleep, usageOver } from './processes.ts';
 import { figure, megabytes, type Pace, percent, ratio, type Section } from './section.ts';
 import { inLab } from './stand.ts';
@@ -23,24 +24,35 @@ interface Cluster {
 
 const count = (value: number): string => value.toLocaleString('en-US');
 
+const LARGE_SIZES = [
+  { pods: 10, members: 5_000 },
+  { pods: 40, members: 20_000 },
+];
+
 export const LARGE_CLUSTER: Section = {
   title: 'A gateway in a large cluster',
   method: ({ windowMs }) =>
     `The API server is a mock, and there is neither gossip nor a leader. The other members are in rings of 100. The gateway is measured for ${windowMs / 1_000} s at rest,
-and as long while a pod of another ring is replaced every 2 s. Its peak memory (\`VmHWM\`) includes the start and the program's files.`,
+and as long while a pod of another ring is replaced every 2 s. Its peak memory (\`VmHWM\`) includes the start and the program's files. All rows are measured at the same time.`,
   columns: ['at rest', 'other rings roll', 'rolling ÷ at rest', 'peak memory'],
   async measure(addRow, pace) {
-    const dist = copyDist();
-    process.once('exit', dist.remove);
-    for (const size of [
-      { pods: 10, members: 5_000 },
-      { pods: 40, members: 20_000 },
-    ]) {
-      await addRow(`a gateway of ${size.pods} pods among ${count(size.members)} members`, async () => {
+    const measured = await Promise.all(
+      LARGE_SIZES.map(async (size) => {
         const cluster = { ...size, ringSize: 100, replaceEveryMs: 2_000 };
-        const { resting, rolling, peakMb } = await inLab((lab) => measureGateway(lab, dist, cluster, pace));
-        return [percent(resting), percent(rolling), ratio(rolling / resting), megabytes(peakMb)];
-      });
+        const costs = await forBothBuilds((build) => inLab((lab) => measureGateway(lab, copyOf(build), cluster, pace)));
+        return { name: `a gateway of ${size.pods} pods among ${count(size.members)} members`, costs };
+      }),
+    );
+    for (const { name, costs } of measured) {
+      for (const build of BUILDS) {
+        const { resting, rolling, peakMb } = costs[build];
+        await addRow(rowName(name, build), async () => [
+          percent(resting),
+          percent(rolling),
+          ratio(rolling / resting),
+          megabytes(peakMb),
+        ]);
+      }
     }
   },
 };
@@ -55,14 +67,12 @@ export const POD_CHURN: Section = {
 is subtracted. If the whole pod file is not rewritten within the window, the fixed rate of its rewrites is added to the measured writes.`,
   columns: ['ms a pod', `in ${RELEASED}`, '÷ the first row', `in ${RELEASED}`, 'GB written a day', `in ${RELEASED}`],
   async measure(addRow, pace) {
-    const builds = { current: copyDist(), released: buildRelease(RELEASED) };
-    for (const { remove } of Object.values(builds)) process.once('exit', remove);
     const measureSizes = (build: Dist) =>
       Promise.all(
         CHURN_SIZES.map((members) => inLab((lab) => measureGateway(lab, build, { ...CHURN, members }, pace))),
       );
-    const current = churnCosts(await measureSizes(builds.current));
-    const released = churnCosts(await measureSizes(builds.released));
+    const current = churnCosts(await measureSizes(copyOf('current')));
+    const released = churnCosts(await measureSizes(copyOf('released')));
     for (const [i, members] of CHURN_SIZES.entries()) {
       const pair = [current[i], released[i]] as ChurnCost[];
       await addRow(`among ${count(members)} members`, async () => [

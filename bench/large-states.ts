@@ -6,9 +6,10 @@ import { COMPRESS_ALGORITHM, compressMessage } from '../src/core/protocol/codec/
 import { createKeyring, openSealedStream, sealStream } from '../src/core/protocol/encryption.ts';
 import { DSKIT_STREAM } from '../src/core/protocol/stream-header.ts';
 import { ingesters, largePushPull, TOKENS } from '../test/core/gossip/large-state.ts';
-import { buildRelease, copyDist, type Dist, RELEASED } from '../test/lab/dist.ts';
+import { type Dist, RELEASED } from '../test/lab/dist.ts';
 import { type LabPod, startGateway } from '../test/lab/gateway.ts';
 import type { Host, Lab } from '../test/lab/lab.ts';
+import { BUILDS, copyOf } from './builds.ts';
 import { makeTrips, openUdpArm, type Trips, udpSinkArgs } from './datagrams.ts';
 import { gossipPacket } from './payloads.ts';
 import { CORES, native, type Program, park, sleep, start, unpark } from './processes.ts';
@@ -39,13 +40,8 @@ their round trips. nginx forwards the same traffic unchanged, with one process f
 The slowest round trip is that of all rounds, and the other figures are medians.`,
   columns: ['gateway', RELEASED, 'nginx', `gateway ÷ ${RELEASED}`],
   async measure(addRow, pace) {
-    const builds = [copyDist(), buildRelease(RELEASED)];
-    try {
-      for (const isEncrypted of [false, true])
-        await inLab((lab) => measureStates(lab, builds, isEncrypted, addRow, pace));
-    } finally {
-      for (const build of builds) build.remove();
-    }
+    for (const isEncrypted of [false, true])
+      await inLab((lab) => measureStates(lab, BUILDS.map(copyOf), isEncrypted, addRow, pace));
   },
 };
 

@@ -3,71 +3,72 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { ringTagOf } from '../src/core/protocol/ring-tag.ts';
 import { buildDskitPod } from '../test/interop/build.ts';
-import { buildRelease, copyDist, type Dist, RELEASED } from '../test/lab/dist.ts';
+import { type Dist, RELEASED } from '../test/lab/dist.ts';
 import { startFence } from '../test/lab/fence.ts';
 import type { Host, Lab } from '../test/lab/lab.ts';
 import { ipBatch } from '../test/lab/netns.ts';
+import { copyOf, forBothBuilds } from './builds.ts';
 import { LABEL } from './payloads.ts';
 import type { PlayedRing } from './played-peers.ts';
 import { sleep, type Usage, usageOver } from './processes.ts';
 import { serfArgs } from './quiet-rings.ts';
-import { megabytes, NO_FIGURE, percent, ratio, type Section } from './section.ts';
+import { megabytes, NO_FIGURE, percent, type Section } from './section.ts';
 import { APP_UID, fenceConfig, GOSSIP_PORT, inLab } from './stand.ts';
 
 const PLAY_PEERS = [join(import.meta.dirname, 'played-peers.ts')];
 const PEERS_CIDR = '10.99.0.0/16';
 
 interface Ring extends Pick<PlayedRing, 'app'> {
+  readonly title: string;
   readonly size: number;
-  /** The fence of the real member. */
-  readonly fence: 'today' | 'released' | 'none';
 }
 
-const SMALL = { size: 20, fence: 'today' } as const;
-const LARGE = { ...SMALL, size: 1_000 } as const;
-const RINGS = {
-  unfenced: { ...LARGE, app: 'serf', fence: 'none' },
-  largeSerf: { ...LARGE, app: 'serf' },
-  largeDskit: { ...LARGE, app: 'dskit' },
-  dskit: { ...SMALL, app: 'dskit' },
-  released: { ...SMALL, app: 'serf', fence: 'released' },
-  serf: { ...SMALL, app: 'serf' },
-} as const satisfies Record<string, Ring>;
-type Name = keyof typeof RINGS;
-
-const ROWS: readonly { readonly title: string; readonly ring: Name; readonly against?: Name }[] = [
-  { title: `the release ${RELEASED} in a quiet serf ring of 20`, ring: 'released' },
-  { title: 'a quiet serf ring of 20', ring: 'serf', against: 'released' },
-  { title: 'a quiet serf ring of 1,000', ring: 'largeSerf', against: 'serf' },
-  { title: 'a played dskit ring of 20', ring: 'dskit' },
-  { title: 'a played dskit ring of 1,000', ring: 'largeDskit', against: 'dskit' },
+const LARGE_SERF: Ring = { title: 'a quiet serf ring of 1,000', app: 'serf', size: 1_000 };
+const RINGS: readonly Ring[] = [
+  { title: 'a quiet serf ring of 20', app: 'serf', size: 20 },
+  LARGE_SERF,
+  { title: 'a simulated dskit ring of 20', app: 'dskit', size: 20 },
+  { title: 'a simulated dskit ring of 1,000', app: 'dskit', size: 1_000 },
 ];
 
 export const PLAYED_RINGS: Section = {
   title: 'A sidecar in small and large rings',
   method: ({ settleMs, windowMs }) =>
-    `One real member with its default intervals, behind a fence with \`admit.cidrs\`. The other members and their fences are played: they answer pings, push/pulls and
-polls, and ping the member as often as it pings them. Played dskit members each have an instance, send four heartbeats a second in all, and return each broadcast.
+    `One real member with its default intervals, behind a fence with \`admit.cidrs\`. The other members and their fences are simulated: they answer pings, push/pulls and
+polls, and ping the member as often as it pings them. Simulated dskit members each have an instance, send four heartbeats a second in all, and return each broadcast.
 All rings are measured over the same ${windowMs / 1_000} s, after ${(2 * settleMs) / 1_000} s. A fence's own packets are those that leave its host, less those of the same member without a fence.`,
-  columns: ['the fence', 'its member', 'fence ÷ the row above', "the fence's memory", 'own packets a second'],
+  columns: [
+    'the fence',
+    `in ${RELEASED}`,
+    'its member',
+    "the fence's memory",
+    `in ${RELEASED}`,
+    'own packets a second',
+    `in ${RELEASED}`,
+  ],
   measure: (addRow, { settleMs, windowMs }) =>
     inLab(async (lab) => {
-      const dists = { today: copyDist(), released: buildRelease(RELEASED), none: undefined };
-      for (const { remove } of [dists.today, dists.released]) process.once('exit', remove);
+      const dists = { current: copyOf('current'), released: copyOf('released') };
+      const measureUnfenced = await startRing(lab, 'unfenced', LARGE_SERF, undefined);
       const started = [];
-      for (const [name, ring] of Object.entries(RINGS))
-        started.push({ name, measure: await startRing(lab, name, ring, dists[ring.fence]) });
+      for (const [i, ring] of RINGS.entries()) {
+        const measures = await forBothBuilds((build) => startRing(lab, `${build}-${i}`, ring, dists[build]));
+        started.push({ ring, measures });
+      }
       // A member that has joined a large ring tells everybody about everybody for a while.
       await sleep(2 * settleMs);
-      const measured = await Promise.all(started.map(async ({ name, measure }) => [name, await measure(windowMs)]));
-      const costs = Object.fromEntries(measured) as Record<Name, Cost>;
-      for (const { title, ring, against } of ROWS) {
-        const { fence, member, packets } = costs[ring];
-        await addRow(title, async () => [
-          ...[percent(fence.cpu), percent(member.cpu)],
-          against === undefined ? NO_FIGURE : ratio(fence.cpu / costs[against].fence.cpu),
-          megabytes(fence.mb),
-          ring === 'largeSerf' ? (packets - costs.unfenced.packets).toFixed(1) : NO_FIGURE,
+      const measuring = started.map(async ({ ring, measures }) => ({
+        ring,
+        costs: await forBothBuilds((build) => measures[build](windowMs)),
+      }));
+      const [unfenced, measured] = await Promise.all([measureUnfenced(windowMs), Promise.all(measuring)]);
+      for (const { ring, costs } of measured) {
+        const pair = [costs.current, costs.released];
+        await addRow(ring.title, async () => [
+          ...pair.map(({ fence }) => percent(fence.cpu)),
+          percent(costs.current.member.cpu),
+          ...pair.map(({ fence }) => megabytes(fence.mb)),
+          ...pair.map(({ packets }) => (ring === LARGE_SERF ? (packets - unfenced.packets).toFixed(1) : NO_FIGURE)),
         ]);
       }
     }),
@@ -101,7 +102,7 @@ async function startRing(
   { size, app }: Ring,
   dist: Dist | undefined,
 ): Promise<(windowMs: number) => Promise<Cost>> {
-  const host = lab.addHost(name.toLowerCase());
+  const host = lab.addHost(name);
   const addresses = peerAddresses(size - 1);
   await startPeers(lab, host, { app, appAddress: host.ipv4, addresses });
   const fence = dist && (await startFence(host, dist, fenceConfig()));

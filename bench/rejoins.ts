@@ -2,11 +2,12 @@
 
 import { TOKENS } from '../test/core/gossip/large-state.ts';
 import { buildDskitPod } from '../test/interop/build.ts';
-import { buildRelease, copyDist, type Dist, RELEASED } from '../test/lab/dist.ts';
+import { type Dist, RELEASED } from '../test/lab/dist.ts';
 import { startFence } from '../test/lab/fence.ts';
 import { type LabPod, startGateway } from '../test/lab/gateway.ts';
 import { fetchIn } from '../test/lab/http.ts';
 import type { Host, Lab } from '../test/lab/lab.ts';
+import { copyOf } from './builds.ts';
 import { LABEL } from './payloads.ts';
 import type { Exchanges, PlayedRing } from './played-peers.ts';
 import { peerAddresses, startPeers } from './played-rings.ts';
@@ -42,8 +43,7 @@ Behind the gateway, every member rejoins every other one each ${REJOIN_SECONDS} 
 Behind the sidecar, a peer makes one push/pull every ${SINGLE_EVERY_SECONDS} s, and the figures are what that adds to the cost at rest. Each build is measured for ${windowMs / 1_000} s.`,
   columns: ['the fence', 'its member', 'fence ÷ member', `fence ÷ member in ${RELEASED}`],
   async measure(addRow, pace) {
-    const builds = { current: copyDist(), released: buildRelease(RELEASED) };
-    for (const { remove } of Object.values(builds)) process.once('exit', remove);
+    const builds = { current: copyOf('current'), released: copyOf('released') };
     for (const load of LOADS) {
       const what = load.proxy === 'gateway' ? 'a gateway, with rejoins among' : 'a sidecar, with single push/pulls of';
       const name = `${what} ${load.size.toLocaleString('en-US')}, ${load.isCompressed ? 'LZW' : 'uncompressed'}`;

@@ -1,4 +1,5 @@
 /** Rounds in which the proxies take turns, so that whatever else the machine does affects them alike. */
+import { RELEASED } from '../test/lab/dist.ts';
 import { figure, median, NO_FIGURE, ratio, withSpread } from './section.ts';
 import type { ProxyName } from './stand.ts';
 
@@ -23,12 +24,16 @@ export async function inRounds<Arm extends { readonly proxy: string }>(
   return rounds;
 }
 
-/** The median of each of `proxies`, and then the fence against nginx: the median of the rounds' ratios, with its spread. */
-export function besideNginx(rounds: readonly Round[], proxies: readonly ProxyName[]): readonly string[] {
+/** The columns that follow the proxies' own in `comparedCells`. */
+export const RATIO_COLUMNS = ['fence ÷ nginx', `fence ÷ ${RELEASED}`] as const;
+
+/** The median of each of `proxies`, and then RATIO_COLUMNS. A ratio is the median of the rounds' ratios, with its range. */
+export function comparedCells(rounds: readonly Round[], proxies: readonly ProxyName[]): readonly string[] {
   const medians = proxies.map((proxy) => {
     const values = rounds.flatMap((round) => round[proxy] ?? []);
     return values.length === 0 ? NO_FIGURE : figure(median(values));
   });
-  const ratios = rounds.map(({ fence = Number.NaN, nginx = Number.NaN }) => fence / nginx);
-  return [...medians, withSpread(ratios, ratio)];
+  const ratiosTo = (other: ProxyName) =>
+    rounds.map((round) => (round.fence ?? Number.NaN) / (round[other] ?? Number.NaN));
+  return [...medians, withSpread(ratiosTo('nginx'), ratio), withSpread(ratiosTo('released'), ratio)];
 }

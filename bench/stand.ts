@@ -7,16 +7,20 @@ import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Status } from '../src/control/api/status.ts';
 import { SYS_SECCOMP } from '../test/confinement/refusing-kernel.ts';
-import { copyDist, type Dist } from '../test/lab/dist.ts';
+import type { Dist } from '../test/lab/dist.ts';
 import { type LabDns, startDns } from '../test/lab/dns.ts';
+import { startFence } from '../test/lab/fence.ts';
 import { type Gateway, type LabPod, startGateway } from '../test/lab/gateway.ts';
 import { createLab, type Host, type Lab } from '../test/lab/lab.ts';
 import { ipBatch } from '../test/lab/netns.ts';
+import { copyOf } from './builds.ts';
 import { LABEL, LABEL_HEADER } from './payloads.ts';
 import { CORES, native, type Program, pin, sleep, start } from './processes.ts';
 
-/** `gateway`: a fence that a gateway puts there from outside. `unconfined`: the same without its seccomp filter. `none`: the app alone. */
-export type ProxyName = 'fence' | 'gateway' | 'unconfined' | 'nginx' | 'haproxy' | 'c' | 'none';
+/** `released`: a sidecar of the last release. `gateway`: a gateway's fence. `unconfined`: the same without its seccomp filter. */
+type FenceName = 'fence' | 'released' | 'gateway' | 'unconfined';
+/** `none`: the app alone. */
+export type ProxyName = FenceName | OtherProxy | 'none';
 
 export const GOSSIP_PORT = 7946;
 /** A proxy that is no fence needs another port than its app. */
@@ -88,7 +92,7 @@ export async function openArm(
 ): Promise<Arm> {
   const host = lab.addHost(`${proxy}-${protocol}`);
   widenPorts(host);
-  const isFenced = proxy === 'fence' || proxy === 'gateway' || proxy === 'unconfined';
+  const isFenced = proxy === 'fence' || proxy === 'released' || proxy === 'gateway' || proxy === 'unconfined';
   const strips = isFenced || (proxy === 'c' && protocol === 'udp');
   const app = `${host.ipv4}:${isFenced || proxy === 'none' ? GOSSIP_PORT : OTHER_PORT}`;
   const sink = start(host, CORES.load, native(`${protocol}-sink`), sinkArgs(strips, app), APP_UID);
@@ -133,10 +137,14 @@ export async function openDns(lab: Lab): Promise<LabDns> {
 const ADMIT = { cidrs: ['10.0.0.0/8'] };
 
 /** Puts a sidecar or a gateway's fence in front of the app on `host`, and returns the process id. */
-async function startFenceOf(lab: Lab, host: Host, proxy: 'fence' | 'gateway' | 'unconfined'): Promise<number> {
-  if (proxy === 'fence') return (await host.fence(fenceConfig(), { until: 'ready' })).process().pid;
+async function startFenceOf(lab: Lab, host: Host, proxy: FenceName): Promise<number> {
+  if (proxy === 'fence' || proxy === 'released') {
+    const dist = copyOf(proxy === 'fence' ? 'current' : 'released');
+    return (await startFence(host, dist, fenceConfig(), { until: 'ready' })).process().pid;
+  }
   const isConfined = proxy === 'gateway';
-  const gateway = await openGateway(lab, { cluster: LABEL, admit: ADMIT }, `node-of-${proxy}`, isConfined);
+  const dist = isConfined ? copyOf('current') : withoutFilter(copyOf('current'));
+  const gateway = await openGateway(lab, dist, { cluster: LABEL, admit: ADMIT }, `node-of-${proxy}`);
   await guard(gateway, [{ host, name: host.name, release: 'bench' }]);
   const status = (await gateway.get('/api/v1/status')) as Status;
   if (status.gateway?.isConfined !== isConfined) throw new Error(`${proxy}: isConfined is not ${isConfined}`);
@@ -144,10 +152,8 @@ async function startFenceOf(lab: Lab, host: Host, proxy: 'fence' | 'gateway' | '
 }
 
 /** A gateway at `accept`, on a new host with the name `node`. */
-export function openGateway(lab: Lab, settings: object, node = 'node', isConfined = true): Promise<Gateway> {
-  const dist = copyDist();
-  process.once('exit', dist.remove);
-  return startGateway(lab.addHost(node), isConfined ? dist : withoutFilter(dist), { stage: 'accept', ...settings });
+export function openGateway(lab: Lab, dist: Dist, settings: object, node = 'node'): Promise<Gateway> {
+  return startGateway(lab.addHost(node), dist, { stage: 'accept', ...settings });
 }
 
 /** The seccomp call fails before it reaches the kernel. A filter that denied the call would have a cost of its own. */
