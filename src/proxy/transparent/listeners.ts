@@ -9,13 +9,15 @@
  *                       expires, rqueue, wqueue, uid, inode u32
  *   inet_diag_sockid    source port u16, destination port u16 (network order) · source address, 16 bytes · 28 bytes
  */
-import { formatAddress } from '../../core/protocol/address.ts';
+import { formatAddress, isV4Mapped, parseAddress } from '../../core/protocol/address.ts';
 import { AF_INET, AF_INET6, type Syscalls } from './syscalls.ts';
 
 const NETLINK_SOCK_DIAG = 4;
 const SOCK_DIAG_BY_FAMILY = 20;
-/** The netlink flags NLM_F_REQUEST and NLM_F_DUMP, combined. */
-const REQUEST_DUMP = 0x301;
+const NLM_F_REQUEST = 0x1;
+/** Set on each part of a response that ends with NLMSG_DONE. */
+const NLM_F_MULTI = 0x2;
+const NLM_F_DUMP = 0x300;
 const NLMSG_ERROR = 2;
 const NLMSG_DONE = 3;
 const HEADER_BYTES = 16;
@@ -24,7 +26,11 @@ const IPPROTO_TCP = 6;
 const IPPROTO_UDP = 17;
 /** The socket states to ask for. A UDP socket that receives from anyone has the state TCP_CLOSE. */
 const STATES = { [IPPROTO_TCP]: 1 << 10, [IPPROTO_UDP]: 1 << 7 } as const;
-/** Offsets from the start of a message. */
+/** Offsets from the start of a request. */
+const WANTED_PORT_AT = HEADER_BYTES + 8;
+const WANTED_ADDRESS_AT = HEADER_BYTES + 12;
+const WANTED_COOKIE_AT = HEADER_BYTES + 48;
+/** Offsets from the start of a response. */
 const PORT_AT = HEADER_BYTES + 4;
 const ADDRESS_AT = HEADER_BYTES + 8;
 const QUEUED_AT = HEADER_BYTES + 56;
@@ -49,6 +55,31 @@ export function listenersOn(calls: Syscalls, port: number): readonly Listener[] 
   return socketsOn(calls, IPPROTO_TCP, port)?.map(readListener);
 }
 
+/**
+ * Returns a function that tests whether `port` has no listener. To list listeners, the kernel walks a table of the
+ * whole machine. So the function first looks up the address of the last listener that it found.
+ */
+export function createClosedPortTest(calls: Syscalls, port: number): () => boolean {
+  let address: string | undefined;
+  return () => {
+    if (address !== undefined && hasListenerAt(calls, address, port)) return false;
+    const listeners = listenersOn(calls, port);
+    address = listeners?.[0]?.address;
+    return listeners?.length === 0;
+  };
+}
+
+/** Also false if the query fails. */
+function hasListenerAt(calls: Syscalls, address: string, port: number): boolean {
+  const bytes = parseAddress(address) as Uint8Array;
+  const isV4 = isV4Mapped(bytes);
+  const request = requestFor(NLM_F_REQUEST, isV4 ? AF_INET : AF_INET6, IPPROTO_TCP, port);
+  request.set(isV4 ? bytes.subarray(-4) : bytes, WANTED_ADDRESS_AT);
+  // INET_DIAG_NOCOOKIE matches any socket.
+  request.fill(0xff, WANTED_COOKIE_AT);
+  return ask(calls, request)?.length === 1;
+}
+
 export interface BoundSocket {
   readonly inode: number;
   /** Whether a connection or a datagram is waiting for the socket's program. */
@@ -68,22 +99,26 @@ type Protocol = keyof typeof STATES;
 function socketsOn(calls: Syscalls, protocol: Protocol, port: number): readonly Buffer[] | undefined {
   const sockets: Buffer[] = [];
   for (const family of [AF_INET, AF_INET6]) {
-    const found = ask(calls, family, protocol, port);
+    const found = ask(calls, requestFor(NLM_F_REQUEST | NLM_F_DUMP, family, protocol, port));
     if (found === undefined) return undefined;
     sockets.push(...found);
   }
   return sockets;
 }
 
-function ask(calls: Syscalls, family: number, protocol: Protocol, port: number): readonly Buffer[] | undefined {
+function requestFor(flags: number, family: number, protocol: Protocol, port: number): Buffer {
   const request = Buffer.alloc(REQUEST_BYTES);
   request.writeUInt32LE(REQUEST_BYTES, 0);
   request.writeUInt16LE(SOCK_DIAG_BY_FAMILY, 4);
-  request.writeUInt16LE(REQUEST_DUMP, 6);
+  request.writeUInt16LE(flags, 6);
   request.writeUInt8(family, HEADER_BYTES);
   request.writeUInt8(protocol, HEADER_BYTES + 1);
   request.writeUInt32LE(STATES[protocol], HEADER_BYTES + 4);
-  request.writeUInt16BE(port, HEADER_BYTES + 8);
+  request.writeUInt16BE(port, WANTED_PORT_AT);
+  return request;
+}
+
+function ask(calls: Syscalls, request: Buffer): readonly Buffer[] | undefined {
   let fd = -1;
   try {
     fd = calls.netlink(NETLINK_SOCK_DIAG);
@@ -111,6 +146,7 @@ function readAnswer(calls: Syscalls, fd: number): readonly Buffer[] | undefined 
       if (type === NLMSG_DONE) return sockets;
       if (type === NLMSG_ERROR || length < HEADER_BYTES) return undefined;
       if (type === SOCK_DIAG_BY_FAMILY) sockets.push(Buffer.from(answer.subarray(at, at + length)));
+      if ((answer.readUInt16LE(at + 6) & NLM_F_MULTI) === 0) return sockets;
       at += (length + 3) & ~3;
     }
   }

@@ -25,7 +25,7 @@ import { PROBE_EVERY_MS } from './kernel/port-watch-rules.ts';
 import { hasSecondGateway, proveRules } from './kernel/proof.ts';
 import { whyNotReady } from './kernel/self-test.ts';
 import { uidOfUser } from './kernel/users.ts';
-import { boundSocketsOn, listenersOn } from './listeners.ts';
+import { boundSocketsOn, createClosedPortTest, listenersOn } from './listeners.ts';
 import type { TransparentOptions } from './options.ts';
 import { takeNetRaw } from './sockets.ts';
 import { type Family, inNamespace, loadSyscalls, type Syscalls } from './syscalls.ts';
@@ -177,7 +177,7 @@ export function createTransparentPath(
         await close();
         throw error;
       }
-      const isClosedNow = () => listenersOn(calls, port)?.length === 0;
+      const isClosedNow = createClosedPortTest(calls, port);
       stopAppChecks = app.start(SYSTEM_CLOCK, isClosedNow, channel && reportClosedPort(channel.give));
       if (onOpened !== undefined) {
         stopSharedPortWatch = sharedPorts.add({
