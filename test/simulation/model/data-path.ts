@@ -34,7 +34,7 @@ export class MemoryPath implements DataPath {
   readonly #streams: Streams;
   readonly #gates: Readonly<Record<Direction, PacketGate>>;
   readonly #remotes = new Remotes();
-  readonly #proofs = new ProofSchedule((kind, pod) => this.#sandbox.sendProof(kind, pod));
+  readonly #proofs: ProofSchedule;
   #cancelProofs = (): void => {};
   #isStopped = false;
   #allowsAll = false;
@@ -45,6 +45,7 @@ export class MemoryPath implements DataPath {
     this.process = process;
     this.#sandbox = sandbox;
     this.#parts = parts;
+    this.#proofs = new ProofSchedule((kind, pod) => this.#sandbox.sendProof(kind, pod), context.peers);
     this.#health = createAppHealth(context);
     this.#streams = createStreams(context, streams, this.#health, timersOf(process));
     this.#gates = {

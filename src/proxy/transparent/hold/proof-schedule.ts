@@ -3,6 +3,8 @@
  * whose fence is down, or whether a proof has arrived. So every pod gets one at once, and then at growing intervals.
  * No I/O.
  */
+import type { PeerTable } from '../../../core/gossip/peers.ts';
+import { parseAddress } from '../../../core/protocol/address.ts';
 import type { ProofKind } from '../../../core/protocol/member-proof.ts';
 import type { FenceRules, HoldSettings, PeerPod } from '../../contract.ts';
 
@@ -32,13 +34,15 @@ export function provesMembership({ policy }: FenceRules, { whenDown }: Pick<Hold
 
 export class ProofSchedule {
   readonly #send: (kind: ProofKind, pod: PeerPod) => void;
+  readonly #peers: Pick<PeerTable, 'ownLabelMs'>;
   #entries: readonly Entry[] = [];
   #dueMs = Number.POSITIVE_INFINITY;
   /** A pod needs a release from only one fence. So the fences of a large ring start at different pods. */
   #nextRelease = Math.floor(Math.random() * 2 ** 16);
 
-  constructor(send: (kind: ProofKind, pod: PeerPod) => void) {
+  constructor(send: (kind: ProofKind, pod: PeerPod) => void, peers: Pick<PeerTable, 'ownLabelMs'>) {
     this.#send = send;
+    this.#peers = peers;
   }
 
   /** The time before which `step` has nothing to do. */
@@ -62,6 +66,7 @@ export class ProofSchedule {
    */
   step(nowMs: number, isMember: (address: string) => boolean): void {
     if (nowMs < this.#dueMs) return;
+    for (const entry of this.#entries) if (entry.dueMs <= nowMs) this.#postponeAfterContact(entry);
     const due = this.#entries.filter(({ pod, dueMs }) => dueMs <= nowMs && isMember(pod.address));
     const firsts = due.filter(({ intervalMs }) => intervalMs === 0).slice(0, PROOFS_PER_STEP);
     const repeats = due
@@ -75,6 +80,16 @@ export class ProofSchedule {
       entry.dueMs = nowMs + entry.intervalMs;
     }
     this.#dueMs = this.#entries.reduce((earliest, { dueMs }) => Math.min(earliest, dueMs), Number.POSITIVE_INFINITY);
+  }
+
+  /**
+   * A pod that has sent our cluster label needed no proof at that time: either its fence was running, or its kernel
+   * fallback knew this member. So the interval counts from then. The first repeats are sent regardless.
+   */
+  #postponeAfterContact(entry: Entry): void {
+    const address = parseAddress(entry.pod.address);
+    if (address === undefined || entry.intervalMs < REPEAT_MS) return;
+    entry.dueMs = Math.max(entry.dueMs, this.#peers.ownLabelMs(address) + entry.intervalMs);
   }
 
   /** Sends a release to all pods, or in a large ring to the next ones in turn. */

@@ -74,7 +74,7 @@ export function openSockets(fence: WorkerFence): FenceSockets {
  */
 function openHold({ thread, start, context, rules, post, status }: WorkerFence, settings: HoldSettings): OpenHold {
   const channel = openHoldChannel(thread.calls, start.port, start.families);
-  const proofs = new ProofSchedule((kind, pod) => sendProof(thread.calls, kind, pod));
+  const proofs = new ProofSchedule((kind, pod) => sendProof(thread.calls, kind, pod), context.peers);
   const lease = keepLease({
     channel,
     proofs,

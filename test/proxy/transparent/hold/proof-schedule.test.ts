@@ -11,10 +11,12 @@ import {
 const podAt = (address: string, podUid = address): PeerPod => ({ ring: 'red', podUid, address, port: 7946 });
 const manyPods = (count: number) => Array.from({ length: count }, (_, i) => podAt(`${i}`));
 
-function setUp(pods: readonly PeerPod[]) {
+function setUp(pods: readonly PeerPod[], ownLabelMs = (_nowMs: number) => 0) {
   const sent: { kind: string; podUid: string; atMs: number }[] = [];
   let nowMs = 0;
-  const schedule = new ProofSchedule((kind, { podUid }) => sent.push({ kind, podUid, atMs: nowMs }));
+  const schedule = new ProofSchedule((kind, { podUid }) => sent.push({ kind, podUid, atMs: nowMs }), {
+    ownLabelMs: () => ownLabelMs(nowMs),
+  });
   schedule.setPods(pods);
   /** Returns what was sent since the last call. */
   const run = (ms: number, isMember = (_address: string) => true) => {
@@ -30,6 +32,14 @@ t.test('a pod gets a proof at once, and then at growing intervals', async (t) =>
       .run(70_000)
       .map(({ atMs }) => atMs),
     [0, 200, 600, 1_400, 3_000, 6_200, 12_600, 25_400, 45_400, 65_400],
+  );
+});
+
+t.test('a pod that gossips gets no further proofs, until it has been silent for one interval', async (t) => {
+  const { run } = setUp([podAt('10.0.0.1')], (nowMs) => Math.min(nowMs, 100_000));
+  t.strictSame(
+    run(150_000).map(({ atMs }) => atMs),
+    [0, 200, 600, 1_400, 3_000, 6_200, 12_600, 25_400, 120_000, 140_000],
   );
 });
 
