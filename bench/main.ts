@@ -32,14 +32,14 @@ const SECTIONS: readonly Section[] = [
   REJOINS,
   LARGE_CLUSTER,
   POD_CHURN,
-  API_LOAD,
-  CHECK,
   CONNECTIONS,
   SECCOMP_FILTER,
   KERNEL_PATH,
   DATAGRAMS,
   LARGE_STATES,
   FLOOD_AND_START,
+  CHECK,
+  API_LOAD,
 ];
 
 /** The window holds six rounds of the fence's questions, and two of an app's push/pulls. */
