@@ -1,5 +1,4 @@
 import { readFileSync } from 'node:fs';
-import { join } from 'node:path';
 import t from 'tap';
 import { type Fault, type Harm, type HarmKind, judgeHarms, type Member, mustEnd } from './harms.ts';
 import { LIMITS } from './limits.ts';
@@ -155,18 +154,6 @@ t.test('a forced stage excuses a member on another node only while its gateway c
   t.notOk(isExcused(death, fault('pods_unseen', { node: C.node })));
   t.ok(isExcused(death, forced, fault('pods_unseen', { node: C.node })));
   t.notOk(isExcused(death, { ...forced, ring: 'agents' }, fault('pods_unseen', { node: C.node })));
-});
-
-t.test("the manual's list of limits has the same rows", async (t) => {
-  const [, section = ''] = readFileSync('docs/design/evidence.md', 'utf8').split(/## Known limits|## False verdicts/);
-  const listed = [...section.matchAll(/^- \[(.)(.*)\]\((.*)\)$/gm)].map(([, first = '', rest, link = '']) => [
-    `${first.toLowerCase()}${rest}`,
-    join('docs/design', link),
-  ]);
-  t.strictSame(
-    listed,
-    LIMITS.flatMap(({ name, page }) => (page === undefined ? [] : [[name, page]])),
-  );
 });
 
 t.test('every row names a section of the manual, unless the harm also happens without fences', async (t) => {

@@ -67,14 +67,14 @@ export const LIMITS: readonly Limit[] = [
   },
   {
     name: 'a ring at observe filters nothing',
-    page: 'docs/start/concepts.md#stages',
+    page: 'docs/design/how-it-works.md#stages',
     kinds: [...MERGES, 'leftover'],
     mayLast: true,
     periods: (harm, { faults }) => touching(oursIn(harm), faults, 'at_observe'),
   },
   {
     name: 'an app that starts before its fence is cut off',
-    page: 'docs/design/joins.md#the-seconds-before-a-pods-fence',
+    page: 'docs/design/joins.md#apps-that-start-before-their-fences',
     kinds: LOSSES,
     mayLast: false,
     periods: ({ member, observer }, { faults }) => [member, observer].flatMap((one) => unfenced(one, faults)),
@@ -100,7 +100,7 @@ export const LIMITS: readonly Limit[] = [
   },
   {
     name: 'the kernel fallback does not know a new member whose fence sends no proof',
-    page: 'docs/design/hold.md#limits',
+    page: 'docs/design/hold.md#new-members',
     kinds: LOSSES,
     mayLast: true,
     periods({ member, observer }, { faults }) {
@@ -136,7 +136,7 @@ export const LIMITS: readonly Limit[] = [
   },
   {
     name: "below enforce, a pod's address is allowed until the gateway knows that the pod is gone",
-    page: 'docs/design/identity.md#remaining-ways-in',
+    page: 'docs/design/how-it-works.md#the-allowlist',
     kinds: MERGES,
     mayLast: true,
     periods(harm, { faults }) {
@@ -156,7 +156,7 @@ export const LIMITS: readonly Limit[] = [
   },
   {
     name: 'a gateway that is down or cannot reach the API server cannot follow a forced stage',
-    page: 'docs/design/gateways.md#steps',
+    page: 'docs/design/how-it-works.md#gateways',
     kinds: LOSSES,
     mayLast: false,
     periods(harm, { faults }) {
@@ -169,7 +169,7 @@ export const LIMITS: readonly Limit[] = [
   },
   {
     name: "a fence at observe passes on a foreign ring's accusations",
-    page: 'docs/design/merges.md#quarantine',
+    page: 'docs/design/how-it-works.md#merges-and-quarantine',
     kinds: LOSSES,
     mayLast: false,
     periods: ({ member }, { faults }) =>

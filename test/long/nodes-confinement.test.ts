@@ -1,4 +1,9 @@
-/** What the chart's gateway may do under containerd, compared with a command that `kubectl exec` runs in its container. */
+/**
+ * What the chart's gateway may do under containerd, compared with a command that `kubectl exec` runs in its container.
+ *
+ * Of the calls that the test tries, containerd's own profile already denies `keyctl`, `process_vm_writev` and
+ * `pidfd_getfd`.
+ */
 import t from 'tap';
 import { assertConfined } from '../confinement/judge.ts';
 import { startCluster } from '../kubernetes/rig/nodes/cluster.ts';

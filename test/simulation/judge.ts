@@ -23,8 +23,8 @@ export function needsLowerStage({ status }: Sight): boolean {
 }
 
 /**
- * Whether a member is cut off while its fence is at `observe` and its app lists a foreign member. A join retry would merge the rings, so the fences do not
- * retry (docs/design/joins.md). Someone must then follow the advice in the status.
+ * Whether a member is cut off while its fence is at `observe` and its app lists a foreign member. A join retry would
+ * merge the rings, so the fences do not retry. Someone must then follow the advice in the status.
  */
 export function keepsOutObservingMember(ring: SimulatedRing, { fenced, status }: Sight): boolean {
   const observing = ring.fences().flatMap(({ pod, stage }) => (stage === 'observe' ? pod.spec.name : []));

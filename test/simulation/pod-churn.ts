@@ -52,8 +52,8 @@ async function moveMember(ring: SimulatedRing, index: number, pods: readonly App
 }
 
 /**
- * Gives the addresses of the deleted `pods` to foreign members. Until a gateway has seen a deletion, the address is rightly allowed
- * (docs/design/identity.md), so this waits for that.
+ * Gives the addresses of the deleted `pods` to foreign members. Until a gateway has seen a deletion, the address is
+ * rightly allowed, so this waits for that.
  */
 async function startForeignPods(
   round: RoundState,

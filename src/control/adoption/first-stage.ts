@@ -1,7 +1,4 @@
-/**
- * Decides the stage at which a fence starts. docs/design/safe-steps.md lists the sources in order of precedence.
- * No I/O.
- */
+/** Decides the stage at which a fence starts. No safety check applies to that stage. No I/O. */
 
 import type { Contact } from '../../core/gossip/open-joins.ts';
 import { highestOf, isBelow, lowestOf, type Stage } from '../../core/policy/stage.ts';

@@ -1,6 +1,9 @@
 /**
  * Opens and closes one fence's kernel path, which lets connections between members bypass the fence. While the path is
  * open, the fence sees only a sample of the gossip, so it polls the app for its members.
+ *
+ * The fence's view of a member can then be 25 s old, and a change of the app's cluster label can go unnoticed for 35 s.
+ * If a fence is removed or lowered to `observe` while the path is open, one connection per peer is delayed or fails.
  */
 
 import { readStripped } from '../../core/policy/counters.ts';

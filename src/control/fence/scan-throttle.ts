@@ -14,6 +14,9 @@
  * - A member is suspect, missing, leaving or foreign.
  * - The fence cannot read the gossip.
  * - The ring has only one member.
+ *
+ * If `Fence.#tick` must notice another kind of change within seconds, add it to the values that the fence passes to its
+ * ScanThrottle.
  */
 
 import { mayBeForeignMember } from '../adoption/readiness/ownership.ts';

@@ -2,6 +2,8 @@
  * Detects that the app has never opened its gossip port, and keeps the fence at its ring's stage during that time.
  * Without gossip, the fence cannot check whether a stage change is safe. But it must already be at the right stage if
  * the app starts to gossip later.
+ *
+ * With only `admit.cidrs`, the fence knows no peers, so it cannot follow the ring until its app gossips.
  */
 import type { Clock } from '../../base/process/clock.ts';
 import { lowestOf, type Stage } from '../../core/policy/stage.ts';

@@ -4,6 +4,13 @@
  * sent to the address, and when gossip shows signs of another ring. Member lists and broadcasts wait for the result,
  * because sending them to a new owner could merge two rings. The app's own pings wait at most 50 ms. After that, the
  * fence forwards them without their piggybacked broadcasts.
+ *
+ * The ping is skipped if the TCP handshake carries the ring's tag (protocol/ring-tag.ts). A new owner that sends no
+ * cluster label also goes undetected in these cases:
+ * - It has the previous member's name, or no member or idle pod was known at its address.
+ * - It gets the address just after the member's last response, or uses another port at an address where a member
+ *   responds.
+ * - Its address is in `admit.cidrs`, and has been blocked for DNS_AGE_MS.
  */
 
 import type { Clock } from '../../base/process/clock.ts';

@@ -2,6 +2,12 @@
  * Decides whether a fence is blocking the app from a member of its own ring. Three things must be true: an app runs at
  * the address, it belongs to our ring, and the two apps could gossip without fences. cut-off.ts decides when to run
  * this check. No I/O.
+ *
+ * The diagnosis has these limits:
+ * - A single foreign member at an address that DNS or the API server lists can be mistaken for a cut-off member of
+ *   ours, unless members are named after their pods.
+ * - With only `admit.cidrs`, a new member without a fence is reported as `joiner_blocked` instead.
+ * - If a NetworkPolicy blocks the admin port, a fence that is down looks like a network partition.
  */
 
 import { instanceIds } from '../../core/gossip/gossip.ts';

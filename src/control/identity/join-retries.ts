@@ -4,6 +4,9 @@
  * two receives only the row that describes the other, and no member table or app state. So the introduction cannot
  * transfer another ring's members or data. The two members learn the rest through their own gossip, which passes
  * through their fences.
+ *
+ * Failed joins are not stored across a restart of the process. In a rollout that changes the app's cluster label, the
+ * retry depends on the labels that the leader reports (fence/leader.ts).
  */
 
 import { Backoff } from '../../base/process/backoff.ts';

@@ -10,6 +10,8 @@
  *   server lists. Partition rings are not checked.
  * - No entry is foreign or violates `admit.names`, and no name has two addresses.
  * - The halves are at most one stage apart.
+ *
+ * A sidecar cannot recognise a foreign instance that has the name or the address of one of our members.
  */
 
 import { instanceIds, type Tuple } from '../../core/gossip/gossip.ts';

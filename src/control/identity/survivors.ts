@@ -6,6 +6,8 @@
  *
  * Every fence of the ring does this, and each attempt makes two members serialise their whole state. So a fence tries
  * one survivor at a time, chosen at random, and often skips its turn. Gossip reconnects the others.
+ *
+ * This needs readable gossip, and may not happen if the partition outlasts `memory.window`.
  */
 
 import { Backoff } from '../../base/process/backoff.ts';

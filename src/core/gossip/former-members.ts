@@ -5,6 +5,8 @@
  *
  * Recognising a former member only stops the fence from reporting a suspected merge. The member's address stays off the
  * allowlist. A member that shows any sign of life no longer counts as a former member.
+ *
+ * A sidecar that starts after a merge cannot attribute a dead member whose name both rings use, such as `ingester-3`.
  */
 import { createIdentity, type IdentityRules } from '../policy/admission.ts';
 import { instanceIds } from './gossip.ts';

@@ -1,6 +1,6 @@
 /**
  * Finds the members that may advertise a wrong address. The pings and push/pulls of such a member still come from its
- * real address.
+ * real address. Pings name their sender only since memberlist v0.2.0.
  */
 import type { MessageOf } from '../protocol/messages.ts';
 import { BoundedTable } from './bounded.ts';

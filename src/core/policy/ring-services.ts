@@ -8,6 +8,9 @@
  * not on the allowlist is rejected as `peer_not_admitted`.
  *
  * A gateway that starts without the API server uses the Services that the previous gateway stored in the pod file.
+ *
+ * The choice ignores the Service's session affinity and traffic policy. If the API server lists a pod's old address,
+ * and the fence knows no member there, the join can still reach another ring.
  */
 import { formatEndpoint } from '../protocol/address.ts';
 import { escapeText } from '../protocol/codec/text.ts';

@@ -6,6 +6,9 @@
  * A tag is a prime, so that it cannot be confused with a normal window: a kernel advertises either 65,535 or a multiple
  * of its segment size. A tag is smaller than the windows that kernels advertise. However, it is larger than the ten
  * segments that a sender starts with, so it slows nothing down.
+ *
+ * Tags need Linux 5.4 and DSCP marks, and do not work if the fence terminates TLS. Another fenced ring with the same
+ * tag is mistaken for ours if it lists our app's address as a member.
  */
 import { createHash } from 'node:crypto';
 

@@ -4,6 +4,8 @@
  * `observe`, renaming a ring or removing some of its fences cuts members off, so the record then overrides what the
  * pods imply. Gateways share the records through the GossipRings. The pod file (the gateway's cache on disk) keeps them
  * across restarts. No I/O.
+ *
+ * Without a leader, the GossipRings have no new records, so the gateway of a new node may name a ring differently.
  */
 import { isDeepStrictEqual } from 'node:util';
 import { groupBy } from '../../base/process/group-by.ts';

@@ -1,4 +1,7 @@
-/** Translates a stage from the gateway's settings or from an annotation into the settings of one fence. No I/O. */
+/**
+ * Translates a stage from the gateway's settings or from an annotation into the settings of one fence. The chart's
+ * _stage.tpl chooses the default. No I/O.
+ */
 
 import { lowestOf, type Stage } from '../../core/policy/stage.ts';
 import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';

@@ -2,6 +2,8 @@
  * Finds the port on which an app really gossips, if nothing listens on the port that its pod declares. Loki's and
  * Tempo's charts, for example, keep `containerPort: 7946` when `bind_port` changes. The gateway only reports that port,
  * because the evidence is not proof, and a fence on another protocol's port would break the app. No I/O.
+ *
+ * A single replica makes no connections, so only a flag such as `-memberlist.bind-port` reveals its port.
  */
 
 import type { MovedPort } from '../../control/telemetry/gateway-state.ts';

@@ -1,6 +1,8 @@
 /**
  * A sibling is presumed to gossip on the same ports as the members of its app (selection.ts). While a rollout changes
  * the port, the sibling may be replaced before or after those members. No I/O.
+ *
+ * The previous ports are kept only in memory, so a sibling on an old port can lose its fence if the gateway restarts.
  */
 
 import type { Pod } from '../../inputs/kubernetes/pod.ts';

@@ -1,6 +1,9 @@
 /**
  * Chooses a sidecar's cluster label when its ring has no explicit name. The choice depends on the label that the app
  * uses, and on the ring's other fences. Labels are in hex. Pure.
+ *
+ * No label is adopted while a queried peer is unresponsive. Above `observe`, a new pod is therefore cut off until its
+ * sidecar can contact a peer.
  */
 
 import { groups } from '../../base/process/group-by.ts';

@@ -1,5 +1,5 @@
 /**
- * Decides whether a new pod waits for its fence. No I/O.
+ * Decides whether a new pod waits for its fence. The chart's webhook/_await.tpl chooses the default mode. No I/O.
  *
  * The API server sends the webhook only the pods that match both `gateway.namespaces` and `gateway.selector`. By
  * default, these settings match ring members, the apps that Ringfence recognises, and their possible siblings. If

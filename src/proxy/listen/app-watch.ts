@@ -4,7 +4,7 @@
  * down, and while the fence drains.
  *
  * An app joins as soon as it listens, often through its own advertised address, and probes notice it only later. So the
- * fence must keep its TCP port open while the app is down.
+ * fence must keep its TCP port open while the app is down. Serf exits if all of its joins fail.
  */
 import { connect } from 'node:net';
 import type { AppHealth } from '../app.ts';

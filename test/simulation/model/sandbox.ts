@@ -1,6 +1,6 @@
 /**
- * The network namespace of an app's pod, with a model of the kernel rules. They redirect gossip to the fence, and fall back to filtering by address while the
- * fence is down (docs/design/hold.md).
+ * The network namespace of an app's pod, with a model of the kernel rules. They redirect gossip to the fence, and fall
+ * back to filtering by address while the fence is down (docs/design/hold.md).
  */
 
 import type { Socket } from 'node:net';

@@ -1,4 +1,4 @@
-/** Pods that belong to a ring, but never open its gossip port (docs/design/idle-pods.md). */
+/** Pods that belong to a ring, but never open its gossip port. */
 
 import t from 'tap';
 import type { Stage } from '../../../src/core/policy/stage.ts';

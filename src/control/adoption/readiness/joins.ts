@@ -2,6 +2,8 @@
  * Evaluates indirect joins (gossip/indirect-joins.ts). An indirect join goes through an address that belongs to no
  * member, such as a load balancer's. An app joins only when it starts, and repeats the same join after a restart. So if
  * the next stage would reject a join, that join blocks the stage change, however old it is. No I/O.
+ *
+ * A fence cannot see the joins from before its first start.
  */
 import type { IndirectJoin } from '../../../core/gossip/indirect-joins.ts';
 import { isAliveOrSuspect } from '../../../core/gossip/members.ts';

@@ -1,6 +1,5 @@
 /**
- * Decides whether connections between members may bypass the fence and use the kernel path
- * (docs/design/kernel-path.md). No I/O.
+ * Decides whether connections between members may bypass the fence and use the kernel path. No I/O.
  *
  * The kernel path is closed in each of these cases:
  * - The stage is `observe`, or the ring is waiting to advance.

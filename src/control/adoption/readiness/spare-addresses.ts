@@ -1,6 +1,9 @@
 /**
  * A dual-stack member is listed with two addresses, but gossips at only one. The other is its spare address: the fence
  * does not expect a member there, ping it, or report it as missing. No I/O.
+ *
+ * If some members have only IPv4 and others only IPv6, a member that gossip does not list can be taken for a spare
+ * address.
  */
 import { isAliveOrSuspect, type MemberView } from '../../../core/gossip/members.ts';
 

@@ -12,6 +12,9 @@
  * pod's current or previous address. Our pod is then stripped too, until the API server lists the new address or our
  * pod sends our cluster label. If that takes more than 10 s, the fences tell their apps that the member has left
  * (identity/foreign-removal.ts). The apps accept the member again when the member refutes that report.
+ *
+ * Stripping misses the rings outside `gateway.namespaces`, the instances of deleted pods, and addresses that the
+ * gateway has not seen. Serf keeps listing a stripped member as `failed` until `serf force-leave -prune`.
  */
 import { type Cidr, createAdmission, NO_ADMISSION_RULES } from '../../policy/admission.ts';
 import type { PodDirectory } from './pod-directory.ts';

@@ -4,6 +4,9 @@
  *
  * Reports and stage safety checks use the result. The data path, quarantine, the kernel fallback and join vetoes ignore
  * it, because a list of pods can be stale.
+ *
+ * A pod of ours is not recognised if its gossip cannot be decrypted. A foreign member that has both the name and the
+ * address of our pod is not reported until its fence responds, or the list of pods is corrected.
  */
 import { BoundedTable } from '../bounded.ts';
 import { instanceIds } from '../gossip.ts';

@@ -1,6 +1,6 @@
 /**
- * The nftables rules of the kernel path (docs/design/kernel-path.md), which lets TCP connections between members bypass
- * a running fence. The fence opens and closes the path (kernel-path.ts).
+ * The nftables rules of the kernel path, which lets TCP connections between members bypass a running fence. The fence
+ * opens and closes the path (kernel-path.ts).
  *
  * The rules verify each connection by its handshake. The peer's SYN or SYN-ACK must carry a DSCP mark and a tag. The
  * tag is a number derived from the ring's name (protocol/ring-tag.ts), and is sent as the TCP window size. The peer's

@@ -15,6 +15,9 @@
  * - The member stopped sending marks earlier, but has sent nothing to the local app since. In a quiet ring of 1,000
  *   members, such a silence can last 15 minutes.
  * - The member's stage was lowered to `observe`, and the member has received nothing from the local app for a minute.
+ *
+ * The marks are the same for all rings. So another fenced ring's pod at a member's old address passes, if its ring
+ * lists the local app's address.
  */
 import { kernelPathTagOf } from '../../../core/protocol/ring-tag.ts';
 import { markText } from '../kernel/layout.ts';

@@ -8,6 +8,9 @@
  *
  * order-rules.ts executes the fence's commands, mark-rules.ts writes and reads the DSCP marks, and proof-rules.ts
  * learns new members while the fence is down.
+ *
+ * The fallback cannot take over the connections that the fence has accepted. They close if the fence dies, and stall if
+ * it freezes. Alertmanager never closes its TLS connections, so a frozen fence can cost that ring a member.
  */
 import { markText } from '../kernel/layout.ts';
 import { closedPortRules, closedPortSet, LEFT_TO_KERNEL } from './closed-port.ts';

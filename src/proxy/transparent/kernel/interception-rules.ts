@@ -1,6 +1,6 @@
 /**
  * The chains that redirect gossip to the fence, in a pod and on a host. They have no hooks: pod-hooks.ts and
- * host-hooks.ts select the packets for them. docs/design/kernel.md has a diagram.
+ * host-hooks.ts select the packets for them. rules.ts has a diagram.
  *
  * The chains need the `tproxy` statement of nftables, which continues with the next rule if it finds no transparent
  * socket. The rules rely on that behaviour to detect a dead fence immediately, to answer the kubelet's probes while the

@@ -1,6 +1,7 @@
 /**
  * The kernel rules that detect when another program, such as a service mesh proxy, intercepts the gossip port. They
- * examine new connections after NAT, so it does not matter how or when the other program installed its rules.
+ * examine new connections after NAT, so it does not matter how or when the other program installed its rules. They
+ * cannot detect a mesh that uses eBPF.
  *
  * A connection cannot pass through both that program and the fence. So when these rules detect such a program in a pod,
  * Ringfence's rules stop intercepting TCP, even if no fence is running. Open connections may break at that moment.

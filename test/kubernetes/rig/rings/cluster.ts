@@ -128,7 +128,7 @@ function createKubelet(
   };
 }
 
-/** Resolves with the token of an account that has the rights of docs/design/gateways.md. */
+/** Resolves with the token of an account that has a gateway's RBAC permissions. */
 export async function createNamespace(server: ApiServer, namespace: string): Promise<string> {
   const metadata = { name: namespace };
   const accounts = `/api/v1/namespaces/${namespace}/serviceaccounts`;
