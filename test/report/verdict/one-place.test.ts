@@ -68,8 +68,8 @@ for (const { what, pattern, example, allowedIn = [] } of RULES) {
 }
 
 t.test('ARCHITECTURE.md names that one file', async (t) => {
-  const row = /^\| Is the ring healthy, and is it protected\?.*$/m.exec(
+  const invariant = /^.* decides whether a ring is healthy or protected.*$/m.exec(
     readFileSync(join(ROOT, 'ARCHITECTURE.md'), 'utf8'),
   );
-  t.strictSame(row?.[0].match(/[\w/-]+\.ts/g), [DECIDER]);
+  t.strictSame(invariant?.[0].match(/[\w/-]+\.ts/g), [DECIDER]);
 });
