@@ -19,7 +19,6 @@ import {
   whyImpossible,
 } from './stage-guard.ts';
 
-/** How often the fence checks whether it can make the next automatic stage change. */
 export const AUTO_CHECK_INTERVAL_MS = 1_000;
 
 /**
@@ -81,7 +80,6 @@ export function createAuto(options: AutoOptions): Auto {
   let factor = 1;
   let waitMs = 0;
   let waitReason = NOT_WAITING;
-  /** The stage at which `waitReason` was evaluated. */
   let evaluatedAtStage: Stage | undefined;
   let loggedReason = NOT_WAITING;
   let loggedMs = Number.NEGATIVE_INFINITY;

@@ -31,7 +31,6 @@ export interface Predecessor {
  */
 export type RingAge = 'new' | 'presumably_new' | 'old';
 
-/** What a gateway knows about the pod of a new fence. */
 export interface PodStart {
   readonly uid: string;
   /** Whether the pod's app was already running when the fence was created. */
@@ -60,7 +59,6 @@ export interface PodStart {
   readonly annotatedStage: Stage | undefined;
 }
 
-/** Startup facts, supplied by the process that creates the fence. */
 export interface FenceStart {
   readonly predecessor?: Predecessor | undefined;
   readonly pod?: PodStart;

@@ -48,7 +48,6 @@ export interface ManualStep extends FleetStep {
   readonly goal?: Stage | undefined;
 }
 
-/** Returns the highest sequence number and the latest time among `orders`. */
 export function highestOrder(orders: readonly (StepOrder | undefined)[]): StepOrder {
   const known = orders.filter((order) => order !== undefined);
   return {

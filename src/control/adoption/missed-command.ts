@@ -8,7 +8,6 @@ import type { FenceConfig } from '../../inputs/config/resolve.ts';
 import { endedLocally, type FleetStep, highestOrder, isAfter, isBehind, type ManualStep } from './manual-step.ts';
 import { areFarApart } from './stage-guard.ts';
 
-/** The values of a fence's `stage` setting. */
 export const STAGE_SETTINGS = [...STAGES, 'auto', 'unset'] as const;
 export type StageSetting = (typeof STAGE_SETTINGS)[number];
 

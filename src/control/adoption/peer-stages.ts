@@ -7,7 +7,6 @@
 import { isBelow, type Stage } from '../../core/policy/stage.ts';
 import { areFarApart } from './stage-guard.ts';
 
-/** What a fence of the ring, or the leader, has reported. */
 export interface PeerStage {
   readonly stage: Stage;
   /** Only a `known` stage is evidence of the ring's stage. */

@@ -74,7 +74,6 @@ export interface StageMachine {
   /** Whether the stage is only a guess, which other fences must not take for the ring's stage (peer-stages.ts). */
   isProvisional(): boolean;
   auto(): boolean;
-  /** The record of the last `ringfence stage` command. */
   manualStep(): ManualStep | undefined;
   /**
    * Whether a user's command lowered the fence to its current stage. The fence then stays there until another command
@@ -108,7 +107,6 @@ export interface StageMachine {
   changes(): readonly { readonly to: Stage; readonly origin: StageOrigin; readonly count: number }[];
 }
 
-/** The settings that limit which stages a fence can run at. */
 export interface StageBounds {
   readonly labelModes: LabelModes;
   /** The highest stage that the fence's mode supports, and the reason for that limit. */
@@ -152,7 +150,6 @@ export function whyImpossible(stage: Stage, { labelModes, ceiling }: StageBounds
   return stage === 'observe' ? whyNotObserve(labelModes) : undefined;
 }
 
-/** Returns the supported stage that is nearest to `stage`. */
 export function nearestPossible(stage: Stage, bounds: StageBounds): Stage {
   const { ceiling } = bounds;
   const top = ceiling !== undefined && STAGE_INDEX[stage] > STAGE_INDEX[ceiling.stage] ? ceiling.stage : stage;

@@ -9,7 +9,6 @@ import { QUERIED_MAX } from './starter.ts';
 /** How often the fence looks for peers to query at once. memberlist declares a member dead after about 5 s. */
 export const CHECK_INTERVAL_MS = 1_000;
 
-/** How often the fence queries known addresses again. */
 export const ROUND_INTERVAL_MS = 5_000;
 
 /**
@@ -21,7 +20,6 @@ export const FULL_ROUNDS_MS = 600_000;
 /** When the search is not urgent, it covers only addresses that have had new traffic, and are not members. */
 export const BACKGROUND_INTERVAL_MS = 15_000;
 
-/** An address that the app has exchanged traffic with. */
 export interface ContactedPeer {
   readonly address: string;
   readonly lastMs: number;
@@ -41,7 +39,6 @@ interface StageSearchOptions {
   earlier(): readonly string[];
   /** The app's recent peers. An address may appear more than once. */
   contacted(): readonly ContactedPeer[];
-  /** The addresses of the members that are alive. */
   members(): readonly string[];
   mayQuery(address: string): boolean;
   /** Queries the fences at `addresses`, and acts on their responses. Never rejects. */

@@ -33,7 +33,6 @@ import {
   whyImpossible,
 } from './stage-guard.ts';
 
-/** A stage change that has taken effect. */
 export interface StageChange {
   readonly from: Stage;
   readonly to: Stage;
@@ -149,7 +148,6 @@ export interface OwnedStageMachine extends StageMachine {
    * `keepsManualStepDown` is set.
    */
   setAuto(on: boolean, keepsManualStepDown?: boolean): void;
-  /** Starts auto's periodic checks. */
   start(): void;
   stop(): void;
 }

@@ -30,7 +30,6 @@ const DECIDE_AT_FRACTION = 0.9;
 
 interface StarterOptions {
   readonly clock: Clock;
-  /** The longest time that a frame may wait. */
   readonly waitMs: number;
   /**
    * Whether the app was gossiping before the fence started. If so, the other members suspect the app while the fence
@@ -158,7 +157,6 @@ export function createStarter(options: StarterOptions): Starter {
   };
 }
 
-/** Returns the stage to start at and the reason, given the `answers` of the `asked` addresses. */
 export function startFrom(
   answers: readonly PeerStage[],
   asked: number,

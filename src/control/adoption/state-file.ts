@@ -25,7 +25,6 @@ import { type ManualStep, STEP_KINDS } from './manual-step.ts';
 import { STAGE_SETTINGS, type StageSetting } from './missed-command.ts';
 import type { RememberedAddress } from './readiness/remembered.ts';
 
-/** The delay before a failed write is retried. */
 export const RETRY_MS = 30_000;
 
 /**
@@ -391,7 +390,6 @@ const FENCES_KEPT_MAX = 80;
 /** The maximum number of members that the file may list for one address. */
 const MEMBERS_MAX = 16;
 
-/** The data that a fence stores about its ring. */
 export interface RingMemory {
   /** The transport that the members use, in case the configuration does not specify it. */
   readonly transport: 'native' | 'dskit' | undefined;
@@ -403,7 +401,6 @@ export interface RingMemory {
    * StatefulSet reuses the name for the next pod.
    */
   readonly podUid?: string | undefined;
-  /** The label that the fence has learned from its app. */
   readonly app?: LearnedLabel;
   readonly labelVerification?: LabelVerification;
   readonly joins?: readonly IndirectJoin[];

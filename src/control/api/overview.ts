@@ -473,7 +473,6 @@ const storySchema = z.object({
   title: string,
   /** The demo's events, oldest first. */
   steps: z.array(z.object({ at: timestamp, text: string, command: optionalString })),
-  /** Whether the demo has finished. */
   ended: boolean,
   /** The command that repairs a merge, by ring ID. The demo has no configuration file to edit. */
   repairs: z.record(string, string).optional(),

@@ -17,7 +17,6 @@ import {
 export const fallbackSchema = z.object({ name: nullableString, address: essentialString, last: timestamp });
 export type LabelFallback = Infer<typeof fallbackSchema>;
 
-/** A peer's recent unlabelled frames. */
 export const unlabelledSchema = z.object({ count: number, since: timestamp, last: timestamp }).nullable();
 export type UnlabelledFrames = Infer<typeof unlabelledSchema>;
 

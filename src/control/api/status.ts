@@ -76,7 +76,6 @@ const gossipSchema = z.object({
 export type GossipStatus = Infer<typeof gossipSchema>;
 
 const encryptionSchema = z.object({
-  /** The number of keys. */
   keys: number,
   reseal: boolean,
   problem: nullableString,
@@ -192,7 +191,6 @@ export type RejectedPeer = Infer<typeof rejectedPeerSchema>;
 const ringSchema = z.object({
   name: essentialString,
   pods: z.object({ total: number, fenced: number }),
-  /** The number of fences at each stage. */
   stages: countsByStage,
   mergeAlarms: truncatedTexts,
   mergeWarnings: truncatedTexts,

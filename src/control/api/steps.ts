@@ -5,7 +5,6 @@ import { boolean, essential, essentialString, type Infer, nullableString, number
 /** `unknown` means that evidence is missing. */
 export const readinessSchema = z.enum(['safe', 'unsafe', 'unknown']);
 
-/** One reason that blocks a stage change. */
 export const objectionSchema = z.object({
   code: string,
   /** True if the stage change would cut the member off. False if evidence is merely missing. */

@@ -102,7 +102,6 @@ export const labelHandoverSchema = z.object({
 });
 export type LabelHandover = Infer<typeof labelHandoverSchema>;
 
-/** A gateway's connection to the API server. */
 export const apiServerSchema = z.object({
   /** Whether the gateway knows all pods, from the API server or from the pod file. */
   isKnown: boolean,

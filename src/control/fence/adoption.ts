@@ -50,7 +50,6 @@ export interface FenceAdoption {
   readonly loneApp: IsolationWatch;
   readonly unusedPort: UnusedPort;
   readonly learning: Pick<StageLearning, 'isRecovering'>;
-  /** Returns the gossip port of the member at the address (identity/member-ports.ts). */
   portAt(address: string): number;
   /**
    * Identifies an unknown peer. Meanwhile the data path (the code that forwards frames) buffers the peer's frames. When

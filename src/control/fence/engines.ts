@@ -8,12 +8,10 @@ import type { DataPath, FenceContext, StreamSettings, WorkerOptions } from '../.
 import { type Network, OWN_NETWORK } from '../../proxy/network.ts';
 import type { LinuxEngine } from '../../proxy/transparent/thread/engine.ts';
 
-/** The dependencies that a fence passes to its data path. */
 export interface PathParts {
   readonly context: FenceContext;
   readonly streams: StreamSettings;
   readonly worker: WorkerOptions;
-  /** The buffer that backs the context's counters. */
   readonly counterBuffer: ArrayBufferLike;
 }
 

@@ -381,7 +381,6 @@ class MemberRejections {
   }
 }
 
-/** A snapshot of the facts about the ring's other members (the evidence), and the results computed from those facts. */
 interface EvidenceSnapshot {
   readonly situation: Situation;
   readonly admission: Admission;

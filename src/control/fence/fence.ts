@@ -497,7 +497,6 @@ async function openSecrets(config: FenceConfig, { sink, clock, lastGoodFiles }: 
   return { keys, tls: await openCertificates(config, clock.wallNow, onFault, lastGoodFiles) };
 }
 
-/** Returns the time limit and the size limit for buffering frames from unknown peers. */
 function waitLimitsOf({ adoption }: FenceConfig): WorkerOptions['waits'] {
   return { waitMs: adoption.strangerWaitMs, bytesMax: adoption.strangerWaitBytes };
 }

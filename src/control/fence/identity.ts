@@ -54,7 +54,6 @@ interface AdoptionParts {
   readonly evidence: FenceEvidence;
   readonly probes: Probes;
   readonly own: OwnAddresses;
-  /** Returns the gossip port of the member at the address. */
   portAt(address: string): number;
   readonly unusedPort: Pick<UnusedPort, 'state'>;
   stage(): Stage;

@@ -51,7 +51,6 @@ export interface FenceInspection {
    * Undefined while inspection is off.
    */
   readonly queues: InspectionQueues | undefined;
-  /** Schedules the inspection of the frames in `queues`. */
   inspect(): void;
   /** Inspects the queued frames of all fences of the process now, within a time limit. */
   catchUp(): void;
@@ -88,7 +87,6 @@ interface InspectionOptions {
   /** Whether the app was gossiping before the fence started. */
   readonly foundRunning?: boolean | undefined;
   readonly clock: Clock;
-  /** Whether the address recently sent our label. */
   sentOwnLabelRecently(address: string, nowMs: number): boolean;
   /**
    * Whether foreign members are removed from gossip. A configuration reload can change the result, so this function is

@@ -20,7 +20,6 @@ export interface RingLeader {
   fleetStep(): FleetStep | undefined;
   /** The stages of the ring's fences. Empty if the leader has not reported them. */
   stages(): readonly Stage[];
-  /** The ring's target stage, if it has one. */
   targetStage(): Stage | undefined;
   /**
    * Whether the ring is new, as it is right after installation. A ring is new until a leader has seen one of its

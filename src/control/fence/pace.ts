@@ -109,7 +109,6 @@ export class Pace {
   readonly canPostponeRound = (sinceMs: number): boolean =>
     sinceMs < REST_FACTOR * this.#sources.probeIntervalMs && this.#sources.isResting() && !this.#needsAll();
 
-  /** Records that a stage change was requested at this fence. */
   noteRequest(): void {
     const { now, stage, settleMs } = this.#sources;
     // The stage change may be refused, and then requested again. Keep probing all members until then. A fence in `auto`

@@ -30,7 +30,6 @@ import type { FenceRuleSet } from './rules.ts';
 import type { ScanThrottle } from './scan-throttle.ts';
 import type { FenceSettings } from './settings.ts';
 
-/** The state that the fences of one ring share. */
 export interface FenceRing {
   readonly discovery: Discovery;
   readonly answers: SharedAnswers;
@@ -55,7 +54,6 @@ export interface FenceSink {
   findings(fence: string, findings: MergeFindings, nowMs: number): void;
 }
 
-/** The dependencies that the process provides to a fence. */
 export interface FenceEnv {
   readonly sink: FenceSink;
   readonly scheduler: InspectionScheduler;
@@ -102,7 +100,6 @@ export interface FenceEnv {
   readonly starts?: ReadonlyMap<string, FenceStart>;
 }
 
-/** The app behind a fence (app.ts). */
 export interface App {
   /**
    * Returns the app's gossip transport, such as `native` or `dskit`. If none is configured, returns the transport that

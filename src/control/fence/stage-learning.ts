@@ -68,7 +68,6 @@ export class StageLearning {
   readonly #firstSetting: ReturnType<typeof stageSettingOf>;
   /** The fence's record of a command that its setting has tentatively ended (missed-command.ts). */
   #tentative: ManualStep | undefined;
-  /** Whether frames have passed while the fence was starting. */
   #hasReleasedFrames = false;
   /** Whether the ring has shown that the stage from the state file is still good enough to gossip. */
   #isStoredStageConfirmed = false;

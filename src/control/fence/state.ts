@@ -150,9 +150,7 @@ export interface KernelPathState {
 export interface AdoptionEvidence {
   situation(): Situation;
   evidence(): readonly Evidence[];
-  /** Invalidates the cached evidence. */
   invalidate(): void;
-  /** Evaluates a change from the current stage to `to`. */
   step(to: Stage): Step;
   /** The peers that stopped sending our label and now send unlabelled frames, most recent first. */
   labelRegressions(): readonly LabelRegression[];

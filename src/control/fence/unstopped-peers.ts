@@ -15,7 +15,6 @@ import type { FenceParts } from './parts.ts';
 
 /** A fence that starts beside a running app needs this long to see the peers that retry their joins. */
 export const WATCH_MIN_MS = 60_000;
-/** How often a peer is pinged while the app keeps trying to reach it. */
 export const PING_INTERVAL_MS = 30_000;
 const PINGS_AT_ONCE = 8;
 

@@ -8,7 +8,6 @@ export const STARTING_EXEMPT_MS = 5 * 60_000;
 /** The same for a terminating pod. Mimir's chart gives an ingester 20 minutes to flush its data. */
 export const TERMINATING_EXEMPT_MS = 30 * 60_000;
 
-/** What the API server says about the pod at an address. */
 export interface PodPhase {
   readonly isReady?: boolean;
   readonly isTerminating?: boolean;

@@ -41,7 +41,6 @@ export interface AddressKnowledge {
   readonly isListStale: boolean;
   /** Whether the address has sent another cluster's label, or belongs to another ring's pod. */
   readonly seemsForeign: boolean;
-  /** Whether our app knows no other alive member. */
   readonly isAppAlone: boolean;
   /** Whether an app should gossip at the address, but no member is alive there. */
   readonly isMissing: boolean;

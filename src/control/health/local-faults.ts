@@ -20,7 +20,6 @@ export const FAULT_EXPLAINS_MS = 300_000;
 /** An increase since an older sample may have happened before the symptom began. */
 const SAMPLE_VALID_MS = 30_000;
 
-/** The faults in which the fence failed to forward a packet or a connection. */
 const FORWARDING_FAULTS: ReadonlySet<string> = new Set([
   'accept_failed',
   'app_unreachable',

@@ -72,6 +72,5 @@ export interface Symptoms {
   readonly blocked: readonly BlockedPeer[];
   /** Why the kernel has recently refused or dropped traffic at the fence. */
   readonly localFaults: readonly LocalFault[];
-  /** The fence's last stall. */
   readonly stall: Stall;
 }

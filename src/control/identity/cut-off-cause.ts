@@ -64,10 +64,8 @@ export interface RejectedSpan {
   readonly lastMs: number;
 }
 
-/** What the fence knows about an address before probing it. */
 export interface AddressFacts {
   readonly address: string;
-  /** The stage of our own fence. */
   readonly stage: Stage;
   readonly isListed: boolean;
   readonly isAdmitted: boolean;
@@ -100,7 +98,6 @@ export interface AddressFacts {
  */
 export type Reply = 'answers' | 'rebuffs' | 'hangs' | 'absent';
 
-/** The results of probing the address. */
 export interface ExaminationResult {
   /** `none` means that the host is up, and refuses connections to the admin port. */
   readonly fence: 'ours' | 'foreign' | 'none' | 'unknown';

@@ -10,7 +10,6 @@ import type { Cause } from './cut-off-cause.ts';
 
 /** What the fence knows now about the address of a member that was cut off. */
 export interface CurrentFacts {
-  /** The stage of our own fence. */
   readonly stage: Stage;
   /** Whether the fence can read the gossip, and the gossip shows an alive member at the address. */
   readonly isAlive: boolean;

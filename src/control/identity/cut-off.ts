@@ -87,7 +87,6 @@ export interface CutOff extends Omit<Diagnosis, 'ours'> {
   readonly hasLastingProof: boolean;
 }
 
-/** A snapshot of the fence's view of the ring. */
 export interface RingSnapshot {
   /** The addresses at which a member is missing or failing. */
   readonly failing: readonly string[];

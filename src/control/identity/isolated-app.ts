@@ -26,7 +26,6 @@ export interface IsolationSources {
    * app receives no gossip (`IsolationWatch.isQuiet`).
    */
   readySinceMs(): number;
-  /** Whether the fence at the address reports that its app is isolated. */
   isIsolatedAt(address: string): boolean;
 }
 

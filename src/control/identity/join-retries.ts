@@ -20,7 +20,6 @@ import { halfOf, type JoinFacts, type MemberTableAnswer, type Veto, vetoOfLateJo
 
 /** How often the fence checks for joins that got no response. A normal join gets its response within this time. */
 const POLL_INTERVAL_MS = 1_000;
-/** The maximum of the exponential backoff between attempts. */
 const PAUSE_MAX_MS = 8_000;
 /**
  * Each attempt that reaches a member is costly, because the app and the peer both serialise their whole state. So after
@@ -28,15 +27,12 @@ const PAUSE_MAX_MS = 8_000;
  */
 const QUICK_TRIES = 10;
 const SLOW_PAUSE_MS = 60_000;
-/** The maximum number of concurrent attempts. */
 const TRIED_AT_ONCE = 4;
 
 type Rows = readonly PushPullNode[];
 
 export interface IntroductionOptions {
-  /** The app's gossip port. */
   readonly port: number;
-  /** Returns the gossip port of the peer at the address. */
   portAt(address: string): number;
   /**
    * Whether the peer that now has this address responds with this ring's cluster label, or has a fence of this ring.
@@ -78,7 +74,6 @@ export interface JoinRetriesOptions extends IntroductionOptions {
  * spread, such as one from another ring. `veto` names that member or instance.
  */
 export interface VetoedJoin {
-  /** The peer's address. */
   readonly address: string;
   readonly veto: Veto;
 }

@@ -52,7 +52,6 @@ export interface MissingMembersOptions {
   mayPing(address: string): boolean;
   /** Whether the API server lists a pod at the address, and that pod's node has stopped reporting. */
   isNodeSilent?(address: string): boolean;
-  /** Whether the pings carry the ring's label. */
   isLabelled(): boolean;
   /**
    * Prepares to send a batch of pings. The pings carry the cluster label if the app's own frames do. Returns undefined

@@ -41,7 +41,6 @@ const PAUSE_MAX_MS = 5 * 60_000;
  * s.
  */
 export const STOPPED_MS = 30_000;
-/** The tolerated clock skew between two nodes. */
 const SKEW_MS = 5_000;
 
 type Member = Pick<MemberView, 'name' | 'address' | 'port' | 'state' | 'addressSinceMs'>;
@@ -53,7 +52,6 @@ export interface NeighboursOptions {
   readonly port: number;
   readonly pods: PodDirectory;
   readonly clock: Clock;
-  /** The members that the ring's gossip lists. */
   members(): readonly Member[];
   instances(): readonly Instance[];
   /** Whether the address is on the allowlist, or has sent the ring's cluster label since `sinceMs`. */

@@ -39,9 +39,7 @@ type Rows = readonly PushPullNode[];
 
 export interface RejoinOptions {
   readonly clock: Clock;
-  /** The app's gossip port. */
   readonly port: number;
-  /** Returns the gossip port of the member that is expected at the address. */
   portAt(address: string): number;
   /** The addresses at which the ring's other members are expected. */
   readonly addresses: readonly string[];

@@ -54,7 +54,6 @@ interface TemporaryAdmission {
   lookUp(peer: UnclearPeer): Promise<boolean>;
 }
 
-/** An address from the state file. */
 interface StoredAddress {
   readonly claim: Claim;
   readonly members: readonly ProbeTarget[];
@@ -132,7 +131,6 @@ interface LabelCheckOptions {
    * possible, or if our own frames carry no label.
    */
   round(): PingRound | undefined;
-  /** Returns the gossip port of the peer at the address. */
   portAt(address: string): number;
   /** When the address last sent our label, or 0 if never. */
   ownLabelMs(address: string): number;

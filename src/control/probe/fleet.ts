@@ -32,12 +32,9 @@ import { ProbeRotation } from './rotation.ts';
 import { createRounds, ROUND_TARGETS_MAX, visitNow } from './rounds.ts';
 import { createSingleFlight, noSharing, type Share } from './shared-answers.ts';
 
-/** The maximum number of concurrent queries. */
 export const FLEET_IN_FLIGHT_MAX = 16;
 
-/** How many addresses a starting fence queries at once. */
 export const STARTUP_QUERIES_MAX = 8;
-/** How long a starting fence waits for the other fences to respond. */
 export const STARTUP_WAIT_MS = 2_000;
 
 /**
@@ -76,7 +73,6 @@ interface FleetOptions {
   canPostponeRound?(sinceMs: number): boolean;
   /** Called when a response differs from the previous one. */
   onChange?(): void;
-  /** The stage of our own fence. */
   stage(): Stage;
   /** When our own fence entered that stage. */
   stageSinceMs(): number;
@@ -169,7 +165,6 @@ export interface Fleet {
   stop(): void;
 }
 
-/** A member behind a fence, as reported by that fence. */
 export interface FencedMember {
   readonly member: string;
   readonly address: string;
@@ -459,10 +454,8 @@ export interface AnsweredFence extends Omit<PeerFence, 'refusals' | 'command'> {
   readonly refusals?: readonly { readonly address: string; readonly reason: RejectReason; readonly isApp: boolean }[];
 }
 
-/** The maximum number of `refusals` in one response. */
 export const REFUSALS_MAX = 8;
 
-/** The result of querying one address. */
 export type AdminAnswer =
   | { readonly outcome: 'fences'; readonly fences: readonly AnsweredFence[] }
   /** The connection was refused. */

@@ -22,7 +22,6 @@ export const ENCRYPTION_VERSION = 1;
 
 export type MemberTransport = 'native' | 'dskit' | 'alertmanager';
 
-/** How gossip is encrypted. */
 export interface Seal {
   readonly keyring: Keyring;
   /** The associated data: the label's bytes, or none. */

@@ -51,7 +51,6 @@ export interface PingerOptions {
   readonly network: Network;
   /** The fence's counters. They reveal the ring's transport if the configuration does not specify it. */
   counterBuffers(): readonly ArrayBufferLike[];
-  /** The transport that was in use before the fence restarted. */
   readonly transportBefore?: RingMemory['transport'];
 }
 
@@ -273,7 +272,6 @@ function createPingFrames(
   };
 }
 
-/** The timeout for a UDP ping. */
 export const PACKET_WAIT_MS = 1_000;
 
 /** The maximum number of datagrams that are read from the target per ping. Gossip may arrive before the response. */

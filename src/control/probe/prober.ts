@@ -41,7 +41,6 @@ export interface ProbeTarget extends Partial<Pick<Candidate, 'known' | 'isDue'>>
   readonly paddedBytes?: number | undefined;
 }
 
-/** The outcome of one ping. */
 export type PingResult =
   /**
    * `label` says whether the response carried our label. It is undefined if the fence cannot tell: TCP responses have
@@ -135,7 +134,6 @@ interface Entry {
   stream: ProbeLeg;
   /** The results of the padded pings. Undefined unless the target has `paddedBytes`. */
   padded: ProbeLeg | undefined;
-  /** The number of consecutive rounds without any response. */
   silentRounds: number;
 }
 

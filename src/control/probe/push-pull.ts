@@ -32,12 +32,9 @@ const ROWS_MAX = 50_000;
 export interface PushPullOptions extends MemberStreamOptions {
   readonly clock: Clock;
   readonly label: Uint8Array;
-  /** Whether the request carries the cluster label. */
   readonly labelMode: LabelMode;
   readonly seal: Seal | undefined;
-  /** The size limits for a member's state. */
   readonly limits: Pick<PathLimits, 'userStateBytes' | 'decompressedBytes'>;
-  /** Whether to parse the hash rings in the response. */
   readonly readsInstances?: boolean;
 }
 

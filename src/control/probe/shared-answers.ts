@@ -10,7 +10,6 @@ import type { Clock } from '../../base/process/clock.ts';
  */
 export type Share = <T>(key: string, ask: () => Promise<T>, isReply?: (answer: T) => boolean) => Promise<T>;
 
-/** A `Share` that shares nothing. */
 export const noSharing: Share = (_key, ask) => ask();
 
 /** The maximum number of cached results for one ring. A member has several results, one for each kind of probe. */
@@ -27,7 +26,6 @@ export interface SharedAnswers {
    * but never gets a cached result (`createPacedShare`).
    */
   readonly paced: Share;
-  /** Clears the cache of recent results. */
   clear(): void;
 }
 

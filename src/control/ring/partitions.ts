@@ -42,7 +42,6 @@ export interface OwnerInstance {
   readonly isForeign: boolean;
 }
 
-/** The inputs for checking the partition rings, apart from the partition rings themselves. */
 export interface PartitionContext {
   readonly instances: readonly OwnerInstance[];
   /** The members that are alive. `isForeign` means proven to belong to another cluster. */
@@ -104,7 +103,6 @@ export function checkPartitions(rings: readonly PartitionRing[], context: Partit
   };
 }
 
-/** What is known about each instance ID. */
 interface IdIndex {
   readonly live: ReadonlySet<string>;
   readonly own: ReadonlySet<string>;
@@ -192,7 +190,6 @@ function unownedPartitions(ring: PartitionRing, ids: IdIndex, { pods, nowS }: Pa
   return unowned.sort((a, b) => a.id - b.id);
 }
 
-/** Returns the effect on queries while the partition has no live owner. */
 function effectOnQueries(key: string, { state, stateChangedS }: Partition, nowS: number): 'fail' | 'may_fail' | 'none' {
   if (state === 'deleted') return 'none';
   if (state === 'active' || key.endsWith(TEMPO_KEY)) return 'fail';

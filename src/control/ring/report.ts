@@ -52,7 +52,6 @@ interface MergedFences {
   /** All times in the report come from this clock's `now()`. */
   readonly clock: Clock;
   readonly nowMs: number;
-  /** When the first of the fences started. */
   readonly startedMs: number;
   /** The ring's fences, lowest stage first. */
   readonly fences: readonly FenceReading[];

@@ -104,7 +104,6 @@ export class Ring implements FenceRing {
     return this.#fences;
   }
 
-  /** When a fence was last removed. */
   get lastRemovalMs(): number {
     return this.#lastRemovalMs;
   }

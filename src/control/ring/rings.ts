@@ -22,7 +22,6 @@ interface RingsOptions {
   readonly dns?: DnsLookup;
   /** The pods of each ring, which only a gateway knows. */
   readonly pods?: Pick<PodLists, 'of'>;
-  /** Returns the leader's information about a ring. */
   readonly leaderOf?: (ring: string) => RingLeader;
   /** Returns the manual stage changes that a ring's fences stored before this process started. */
   readonly storedStepsOf?: (ring: string) => readonly StoredStep[];

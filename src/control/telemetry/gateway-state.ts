@@ -13,7 +13,6 @@ import type {
 import type { PeerText } from './peer-text.ts';
 
 export interface GatewayState {
-  /** The name of the gateway's node. */
   readonly node: string;
   /** The namespace of the gateways' pods, if the chart has installed them. */
   readonly namespace?: string | undefined;

@@ -15,7 +15,6 @@ export const REJECTION_ROWS_MAX = 500;
 /** The maximum number of tracked foreign labels. The least recently seen is evicted first. */
 export const FOREIGN_LABELS_MAX = 1_000;
 
-/** The maximum number of tracked peers with a foreign label. */
 export const FOREIGN_PEERS_MAX = 10_000;
 
 /**

@@ -30,7 +30,6 @@ export interface ProbeLeg {
   readonly isUnreachable?: true;
 }
 
-/** The results of labelled pings to one `address:port`. */
 export interface ProbeReport {
   /** Undefined if the transport does not use UDP (dskit, TLS). */
   readonly packet: ProbeLeg | undefined;
@@ -133,9 +132,7 @@ export interface Evidence extends GossipSigns {
   readonly listedPort?: number | undefined;
   /** The member's state in gossip. Undefined if gossip lists no member at the address. */
   readonly state: MemberState | undefined;
-  /** When gossip last mentioned the member. */
   readonly lastMentionedMs: number;
-  /** When the member's state or address last changed. */
   readonly changedMs?: number;
   readonly listed: boolean;
   readonly admitted: boolean;
@@ -177,7 +174,6 @@ export interface Evidence extends GossipSigns {
  */
 const LEAVING_MS = 5_000;
 
-/** The fields of a peer record that this file uses. */
 export type PeerFacts = Pick<PeerRecord, 'address' | 'port' | 'ambiguous' | 'lastOwnMs'> & {
   readonly unlabelled?: Evidence['unlabelled'];
 };

@@ -30,7 +30,6 @@ export const CLOSED_AFTER_REJECTION_MS = 60_000;
  */
 export const TABLE_MAX_AGE_MS = 30_000;
 
-/** These facts and the ring's `Situation` decide whether connections may bypass the fence on the kernel path. */
 export interface KernelPathFacts {
   readonly whenDown?: WhenDown | undefined;
   readonly dscpMarks: boolean;

@@ -9,7 +9,6 @@ import type { Evidence } from './evidence.ts';
 import { isForeignMember } from './ownership.ts';
 import type { Situation } from './situation.ts';
 
-/** All possible consequences when a member's DSCP marks do not arrive. */
 export const MARK_LOSSES = [
   /** Gossip with the member stops while this fence is down. */
   'gossip',

@@ -110,7 +110,6 @@ export function ownershipLookup(
   };
 }
 
-/** Whether the fence at a member's address belongs to another ring. */
 export function hasForeignFence(shown: Pick<Evidence, 'fence'> | undefined): boolean {
   return shown?.fence?.outcome === 'unknown' && shown.fence.problem === 'other_cluster';
 }

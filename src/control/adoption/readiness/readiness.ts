@@ -124,7 +124,6 @@ export interface Step {
    * first.
    */
   readonly against: readonly Objection[];
-  /** The total number of problems that block the stage change. */
   readonly againstTotal: number;
   /** How long until all blocking problems have cleared. Set only if they all clear without any action. */
   readonly waitMs?: number;
@@ -308,7 +307,6 @@ function missingEvidence(code: ObjectionCode, text: string): Objection {
 const CONFIGURED_MODES_TEXT =
   'the app sets the cluster label itself, but the configuration has app.takes: none or wire: none. Remove that setting';
 
-/** Returns the ring-wide problems that block advancing through the stages in `steps`. */
 function ringObjections(steps: readonly Stage[], situation: Situation): Objection[] {
   const { nowMs, windowMs, watchedSinceMs } = situation;
   const rows = memberTableObjections(situation);
@@ -501,7 +499,6 @@ function truncateNotes(lines: readonly string[]): string[] {
   return more > 0 ? [...lines.slice(0, NOTED_MAX), `and ${more} more of the same kind`] : [...lines];
 }
 
-/** The stages that a fence can advance to. */
 const UPPER_STAGES = ['accept', 'label', 'enforce'] as const satisfies readonly Stage[];
 type UpperStage = (typeof UPPER_STAGES)[number];
 

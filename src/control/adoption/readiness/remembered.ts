@@ -8,7 +8,6 @@ import { canonicalAddress } from '../../../core/policy/admission.ts';
 import type { PodRef } from '../../../core/policy/allowances.ts';
 import type { Evidence } from './evidence.ts';
 
-/** The maximum number of member names that are kept for one address. */
 const MEMBERS_MAX = 4;
 
 /** The stored data for one address. A time of 0 means never. */

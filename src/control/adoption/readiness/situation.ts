@@ -12,7 +12,6 @@ import type { RejectedTraffic } from './rejected-traffic.ts';
 /** A snapshot of the facts that `readiness` evaluates. A time of 0 means never. */
 export interface Situation {
   readonly nowMs: number;
-  /** The current stage of the fence. */
   readonly stage: Stage;
   readonly labelModes: AppModes;
   /** Whether another ring may use the same cluster label. */
@@ -42,7 +41,6 @@ export interface Situation {
   readonly whyBypassed?: string | undefined;
   readonly watchedSinceMs: number;
   readonly inspects: boolean;
-  /** When a full member table was last seen. */
   readonly tableMs: number;
   /**
    * Whether the app is known to be a single-member ring (single-member.ts), in which case no member table will ever
@@ -143,9 +141,7 @@ export function whyUnreadable({
     : undefined;
 }
 
-/** What the kernel reports about the DSCP marks on the members' traffic. */
 export interface MarksReport {
-  /** The value of the setting `transparent.whenDown`. */
   readonly whenDown: WhenDown | undefined;
   /** The addresses from which no traffic with DSCP marks has arrived. */
   readonly unmarked: ReadonlySet<string>;

@@ -31,7 +31,6 @@ export function whoText({ name, address }: Pick<Evidence, 'name' | 'address'>): 
   return name === undefined ? address : `${escapeText(name)} ${address}`;
 }
 
-/** The maximum number of members that one sentence lists. */
 const LISTED_MAX = 3;
 
 /** Formats members as "a 10.0.0.1, b 10.0.0.2, c 10.0.0.3 and 4 more". The names are escaped. */

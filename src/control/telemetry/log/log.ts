@@ -12,7 +12,6 @@ import { otelLine } from './otel.ts';
 import type { LogLevel, LogRecord } from './record.ts';
 import { textLine } from './text.ts';
 
-/** How often repeated rejections and faults are summarised. */
 const SUMMARY_INTERVAL_MS = 10_000;
 
 /**
@@ -36,7 +35,6 @@ export interface Log {
   error(fields: object, message: string): void;
   rejection(fence: string, rejection: Rejection): void;
   fault(fence: string, fault: Fault): void;
-  /** Sets the minimum level of the lines that are written. */
   setLevel(level: LogSettings['level']): void;
   /** Writes the pending summaries, and flushes the buffer. */
   close(): void;
@@ -225,7 +223,6 @@ function createLineBudget(): (fence: string, isFull?: boolean) => boolean {
   };
 }
 
-/** One line for the log. */
 interface SampleLine {
   readonly fence: string;
   /** The latest rejection. Undefined if the line aggregates many peers. */

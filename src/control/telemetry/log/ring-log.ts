@@ -153,7 +153,6 @@ function logWarnings(log: Levels, fence: string, { shown, more, gone }: Changes<
  * few members are enough to show that.
  */
 export const PEER_LINES_MAX = 5;
-/** The minimum time between two lines about one peer. */
 export const PEER_LINE_EVERY_MS = 60_000;
 /**
  * The log remembers which peers it has already reported, up to this many. The limit exceeds the size of any known ring.
