@@ -13,7 +13,6 @@ import type { ConfigWatch } from '../run/reload.ts';
 
 /** Every `file` parameter is the path of a pod's network namespace, as returned by `NetworkNamespaces.find`. */
 export interface GatewayNode {
-  /** The environment variables of the gateway's process. */
   readonly environment: NodeJS.ProcessEnv;
   /** Why the process runs without its seccomp filter. Undefined if it has the filter. */
   readonly whyUnconfined?: string | undefined;

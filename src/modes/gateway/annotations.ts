@@ -154,7 +154,6 @@ export function essentialError({ errors }: PodAnnotations): string | undefined {
   return [...errors].find(([name]) => ESSENTIAL_ANNOTATIONS.has(name))?.[1];
 }
 
-/** Converts the annotations into settings for the pod's fence. */
 export function ringSettingsOf({ values }: PodAnnotations): RingSettings {
   const { stage, wire, shield, quarantine, sends, takes, transport } = values;
   const transparent = {

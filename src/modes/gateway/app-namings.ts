@@ -57,7 +57,6 @@ interface AppMember {
  */
 export const BY_SELECTOR = 'selector';
 
-/** Groups members by their app's ID (`appIdOf`). */
 export function membersByApp<One extends AppMember>(members: readonly One[]): ReadonlyMap<string, readonly One[]> {
   return groupBy(members, appOfMember);
 }

@@ -22,7 +22,6 @@ import type { PodFacts, PodPlan } from './plan.ts';
 const NEW_POD_PERIOD_MS = 120_000;
 /** The interval between checks once the pod is no longer new. Each check takes about 4 ms of kernel time. */
 export const PORT_CHECK_INTERVAL_MS = 5_000;
-/** The minimum interval between checks of a new pod. */
 const NEW_POD_CHECK_INTERVAL_MS = 500;
 
 /**

@@ -31,7 +31,6 @@ import { isSelected } from './selection.ts';
 const API_WAIT_MS = 5_000;
 const NO_ANSWER = 'the API server has not responded yet';
 
-/** A read-only view of the GossipRings. */
 export interface GossipRingView {
   /** Whether the first request to list the GossipRings is still in progress. */
   isListing(): boolean;

@@ -16,13 +16,10 @@ import { qualifiedName } from './survey.ts';
 /** How long the API server must show a pod without the watched Kubernetes labels before the pod is dropped. */
 export const DESELECTED_AFTER_MS = 2 * CONFIRM_INTERVAL_MS;
 
-/** What the gateway knows about its own node. */
 export interface LocalKnowledge {
-  /** The name of this node. */
   readonly node: string;
   readonly podRecords: Pick<PodRecords, 'get' | 'read'>;
   readonly namespaces: Pick<NetworkNamespaces, 'find'>;
-  /** Whether a fence of the ring runs on this node. */
   hasFences(ring: string): boolean;
 }
 

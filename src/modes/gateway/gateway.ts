@@ -45,7 +45,6 @@ export interface GatewayOptions extends PodReconcilerOptions {
   settings(): GatewayFile;
   /** Whether a leader coordinates stage changes. There is a leader if the Helm chart installed the gateway. */
   readonly isCoordinated?: boolean;
-  /** The name of this node. */
   readonly node: string;
   /** Every pod in the cluster that may be a member. Undefined until the list is complete. */
   cluster(): ClusterSnapshot | undefined;
@@ -126,7 +125,6 @@ export function createGateway(options: GatewayOptions): Gateway {
   /** The snapshot that the plans are based on. Undefined if any other input has changed since. */
   let planned: ClusterSnapshot | undefined;
   let leftovers: ReturnType<typeof removeLeftovers> | undefined;
-  /** The most recent result of `advancedRings`. */
   let advanced: ReadonlyMap<string, boolean> = new Map();
   const ringAges = new Map<string, RingAge>();
   let ringsWithOutsideMembers: readonly string[] = [];
@@ -307,7 +305,6 @@ export function createGateway(options: GatewayOptions): Gateway {
   };
 }
 
-/** The default for a namespace without annotations. */
 const NO_ANNOTATIONS = {};
 
 /** Whether two snapshots agree on everything that can affect all pods' plans. */

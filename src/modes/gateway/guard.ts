@@ -38,7 +38,6 @@ const OWNER = { fence: 'ringfence-gateway' };
  */
 const REINSTALL_INTERVAL_MS = 30_000;
 const REINSTALL_INTERVAL_MAX_MS = 3_600_000;
-/** The delay before a failed change of the ring ports is retried. */
 const RING_PORTS_RETRY_MS = 5_000;
 
 export interface GuardEnv extends Omit<FenceEnv, 'network'>, PodApiEnv {
@@ -62,7 +61,6 @@ export interface GuardEnv extends Omit<FenceEnv, 'network'>, PodApiEnv {
    * both IPv4 and IPv6.
    */
   readonly families?: readonly Family[];
-  /** Returns the current gossip ports of the pod's rings. */
   listedPorts?(): ListedPorts;
 }
 

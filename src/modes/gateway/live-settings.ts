@@ -40,7 +40,6 @@ export async function applyLiveSettings(
   return reconfigureAll(changes);
 }
 
-/** Whether the fences' settings match `planned` in everything except the stage. */
 export function differsOnlyInStage(fences: readonly Fence[], planned: readonly FenceConfig[]): boolean {
   const withoutStage = ({ stage, ownStage, goal, birthStage, auto, learned, ...rest }: FenceConfig) => rest;
   // The JSON round trip drops keys whose value is undefined.

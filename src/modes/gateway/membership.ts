@@ -10,7 +10,6 @@ import type { PodAnnotations } from './annotations.ts';
 /** A pod's membership in one ring. Each gossip port belongs to a separate ring. */
 export interface Membership {
   readonly port: number;
-  /** The ring's name. */
   readonly cluster: string;
   /**
    * Set if the ring's name was configured explicitly. An explicit name is always the ring's cluster label, even if the
@@ -101,7 +100,6 @@ export function listedPorts(pod: Pod, portPatterns: GatewayFile['ports']): reado
   return [...new Set(listed)];
 }
 
-/** Whether a port of a container or Service matches `portPatterns`, by number or by name. */
 export function isGossipPort({ name, port }: ContainerPort, portPatterns: GatewayFile['ports']): boolean {
   return portPatterns.some((one) => (typeof one === 'number' ? one === port : matchesName(one, name)));
 }

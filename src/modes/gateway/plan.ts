@@ -54,7 +54,6 @@ export interface PodOrigin {
   readonly siblingOf?: readonly Membership[];
 }
 
-/** The known facts about a pod that is or may be a member. */
 export interface PodFacts {
   /** The pod. Its addresses may come from the node's CNI results if the API server does not have them yet. */
   readonly pod: Pod;
@@ -63,7 +62,6 @@ export interface PodFacts {
   readonly origin?: PodOrigin;
   /** The `namespace/name` of a running gateway that has an earlier revision of the KNOWN_APPS table. */
   readonly olderGateway?: string | undefined;
-  /** Set if Ringfence is off. */
   readonly isOff?: true | undefined;
   /** The service mesh settings of the pod's namespace. Only `forecastPod` uses them. */
   readonly namespaceMesh?: MeshSettings | undefined;

@@ -36,7 +36,6 @@ import { familyOf, gossipFamilies } from './rules-watch.ts';
 
 /** How often each pod is reconciled: its nftables rules are checked, and failed attempts to fence it are retried. */
 export const RECONCILE_INTERVAL_MS = 1_000;
-/** The maximum backoff between two attempts to fence a pod. */
 const RETRY_MAX_MS = 30_000;
 /** After this many failed attempts, which take about 6 s, a waiting pod is released without a fence. */
 const FAILING_AFTER_ATTEMPTS = 3;
@@ -60,7 +59,6 @@ const UNFENCEABLE_CODES = ['other_fence', 'routing_clash', 'rules_harm'];
 export interface PodReconcilerOptions extends PortChecks {
   readonly namespaces: Pick<NetworkNamespaces, 'find' | 'has'>;
   readonly addresses: Pick<NodeAddresses, 'addressesOf' | 'pollFor' | 'ownersOf' | 'readPods'>;
-  /** The registry of running fences. */
   readonly rings: Pick<Rings<Fence>, 'add' | 'remove'>;
   readonly clock: Clock;
   readonly log: Log;
@@ -70,7 +68,6 @@ export interface PodReconcilerOptions extends PortChecks {
   readonly podRecords: Pick<PodRecords, 'update' | 'get'>;
 }
 
-/** The state that all PodReconcilers of one node share. */
 export interface SharedNodeState {
   /** The number of pods whose fences and nftables rules are currently being set up or replaced. */
   opening: number;
@@ -106,7 +103,6 @@ export interface GuardStartContext {
   readonly families: readonly Family[];
   /** The facts that each fence needs to choose its initial stage, keyed by ring name. */
   readonly starts: ReadonlyMap<string, FenceStart>;
-  /** Returns the current gossip ports of the pod's rings. */
   listedPorts(): ListedPorts;
 }
 
@@ -118,7 +114,6 @@ export interface LocalPod {
   readonly why: string | undefined;
   /** Why the pod's changed settings have not been applied yet. The text is printed after the pod's name. */
   readonly pendingSettings: string | undefined;
-  /** Set if the only pending change is the pod's stage. */
   readonly isOnlyStagePending?: true;
   /** Set if the pod has no fence because nothing listens on its gossip ports. */
   readonly hasNoListener?: true;
@@ -135,7 +130,6 @@ export interface LocalPod {
 
 type PlannedPod = PodFacts & { readonly plan: PodPlan };
 
-/** The desired state of a pod. */
 interface DesiredState {
   readonly pod: Pod;
   readonly plan: PodPlan;

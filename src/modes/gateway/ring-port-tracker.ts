@@ -54,7 +54,6 @@ export class RingPortTracker {
     return this.#fences.some(({ request, planned }) => !isDeepStrictEqual(request.intercepted, planned.intercepted));
   }
 
-  /** Records the ring ports of the installed rules. */
   recordInstalled(installed: RingPortsByFence): void {
     for (const fence of this.#fences) {
       const intercepted = (installed.get(fence.request.port) ?? []).toSorted((a, b) => a - b);

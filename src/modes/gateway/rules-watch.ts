@@ -14,11 +14,8 @@ import type { Log } from '../../control/telemetry/log/log.ts';
 import { STAGE_INDEX, type Stage } from '../../core/policy/stage.ts';
 import type { Family } from '../../proxy/transparent/syscalls.ts';
 
-/** The interval between tests. */
 export const TEST_INTERVAL_MS = 10_000;
-/** The interval after a failed test. */
 export const TEST_RETRY_MS = 300;
-/** The rules count as broken after this many failures in a row. */
 export const TEST_FAILURES_MAX = 3;
 
 export interface RulesWatch {

@@ -196,7 +196,6 @@ function knownAppPods({ pods }: App): readonly (readonly [Pod, PodOrigin])[] {
   });
 }
 
-/** Plans the app's members and their siblings. */
 function planApp<One extends SelectionRow>(
   app: App,
   naming: Naming,
@@ -307,7 +306,6 @@ function whyMayBeInOtherRing(app: App, allowlists: readonly ExtraAllowlist[]): s
   );
 }
 
-/** The rings of an app's members. */
 interface AppRings {
   readonly all: readonly Membership[];
   /** The rings of the members that have no `cluster` annotation. */

@@ -103,7 +103,6 @@ function portsOf({ containers }: Pod): Pod['containers'][number]['ports'] {
   return containers.flatMap(({ ports }) => ports);
 }
 
-/** A pod and its gossip port. */
 interface ServiceTarget {
   readonly pod: Pod;
   readonly port: number;

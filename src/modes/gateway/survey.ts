@@ -20,7 +20,6 @@ export interface Survey {
 }
 
 export interface RingSurvey {
-  /** The ring's name. */
   readonly cluster: string;
   /** The members, with unfenced ones first. */
   readonly members: readonly SurveyedMember[];
@@ -45,7 +44,6 @@ interface SurveyedPod {
   readonly unfencedPorts: readonly { readonly port: number; readonly isWan: boolean; readonly advice: string }[];
 }
 
-/** A pod together with one of its gossip ports. */
 export interface SurveyedMember extends SurveyedPod {
   readonly port: number;
   readonly fence: FenceConfig | undefined;

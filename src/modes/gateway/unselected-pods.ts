@@ -14,7 +14,6 @@ import { qualifiedName } from './survey.ts';
 
 /** The minimum interval between two requests. Each one makes the API server scan all pods in its cache. */
 export const LOOKUP_INTERVAL_MS = 30_000;
-/** How long a result is cached. */
 export const CACHE_TTL_MS = 300_000;
 
 /**

@@ -78,7 +78,6 @@ export function createGatewayView({
   };
 }
 
-/** The maximum length of a name or reason in the status. */
 const TEXT_MAX_BYTES = 500;
 
 function escapeRingName(cluster: string): string {

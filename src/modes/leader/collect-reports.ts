@@ -96,7 +96,6 @@ function parseErrorBody(body: string): ReturnType<typeof fieldsOf> {
   return fieldsOf(parseJson(body) ?? { error: 'no reason given' });
 }
 
-/** The result of querying one node. */
 export interface NodeResult {
   /**
    * The node's last report, and the address of the gateway that sent it. Undefined once the node counts as

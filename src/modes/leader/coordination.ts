@@ -39,7 +39,6 @@ import { WebhookProbe } from './webhook-probe.ts';
  * and on fences that were busy.
  */
 const TICK_MS = 1_000;
-/** How long a stopping gateway tries to release the Lease. */
 const LEASE_RELEASE_TIMEOUT_MS = 2_000;
 /**
  * If the GossipRing CRD is still missing this long after startup, the gateway treats it as not installed. The gateway
@@ -53,7 +52,6 @@ export interface CoordinationOptions extends Omit<FollowerOptions, 'statusOf' | 
   readonly clock: Clock;
   readonly log: Pick<Log, 'info' | 'warn'>;
   settings(): GatewayFile;
-  /** The result of the gateway's last attempt to reload its configuration file. */
   lastReload(): LastReload;
   readonly installation: GatewayInstallation;
   readonly token: WriteToken;

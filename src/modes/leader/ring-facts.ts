@@ -8,7 +8,6 @@ import type { FleetStepFields, RingStatus, WaitingPod } from './status.ts';
 import type { TargetStageFacts } from './target-stage.ts';
 import type { UnfencedStarts } from './unfenced-starts.ts';
 
-/** The leader's facts about one node that has pods of the ring. */
 export interface NodeFacts extends FleetStepFields {
   /** The node's name, escaped. */
   readonly node: string;

@@ -31,7 +31,6 @@ type LabelFence = Pick<
 export type LabelStatus = Pick<RingStatus, 'label' | 'secondLabel' | 'isLabelShared' | 'appLabels' | 'labelProblem'>;
 
 export interface LabelFacts {
-  /** The ring's name. */
   readonly ring: string;
   /** Whether the ring's name was configured explicitly, in which case it is also the cluster label. */
   readonly hasExplicitName: boolean;

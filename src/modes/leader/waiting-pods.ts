@@ -17,7 +17,6 @@ export interface WaitFacts {
   readonly nowMs: number;
   /** The ring's members and their siblings. */
   readonly pods: readonly Pod[];
-  /** The gateway pods of all nodes. */
   readonly gateways: readonly Pod[];
   /** The nodes whose gateways responded to the leader's latest poll. */
   readonly responsiveNodes: ReadonlySet<string>;

@@ -43,7 +43,6 @@ export interface ReadyChecks {
   notForwarding(fence: string): readonly string[];
   /** Checks all data paths now. Resolves when all have responded, or after CHECK_WAIT_MS. */
   check(clock: Clock): Promise<void>;
-  /** Starts the periodic checks. */
   start(clock: Clock): void;
   /** Stops the checks. From then on, every fence is reported as not ready, with `why` as the reason. */
   stop(why: string): void;

@@ -211,7 +211,6 @@ function drainSeconds({ spec: { terminationGracePeriodSeconds: grace } }: Inject
   return Math.min(Math.max(seconds, 0), DRAIN_MAX_SECONDS);
 }
 
-/** Returns one free proxy port for each ring. */
 function freePorts(target: InjectionTarget, rings: readonly FencedRing[]): number[] {
   const listed = [...target.pod.containers.flatMap(({ ports }) => ports), ...rings].map(({ port }) => port);
   const taken = new Set([...listed, adminPortOf(target)]);

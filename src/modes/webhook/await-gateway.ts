@@ -23,7 +23,6 @@ import type { NewPod } from './review.ts';
 
 export interface AwaitPolicy extends AwaitContainerOptions {
   readonly gateway?: GatewayFile | undefined;
-  /** The names of the pull secrets that the image needs. */
   readonly imagePullSecrets: readonly string[];
 }
 

@@ -36,7 +36,6 @@ export interface PodKernel {
   removeRules(owner: Pick<FencePorts, 'fence'>, options?: { readonly needsTable: boolean }): Promise<InterceptResult>;
   /** Makes the rules pass all gossip while their fences are down. Resolves to false if the pod has no rules. */
   allowAll(owner: Pick<FencePorts, 'fence'>): Promise<boolean>;
-  /** Serves the admin API in the pod. */
   startAdmin(state: ProcessState, options: AdminOptions): Promise<AdminServer>;
   /** Releases the namespace. All sockets in it must already be closed. */
   close(): void;
