@@ -59,7 +59,6 @@ const SETTLED_AFTER_MS = 30_000;
  */
 const REFRESH_UNCLEAR_MS = 10;
 
-/** The addresses of this network namespace. */
 export interface LocalAddresses {
   /** Whether the address is local. `text` must be in the format of `formatAddress`. */
   has(text: string): boolean;

@@ -185,7 +185,6 @@ export interface PendingFrames {
    * address.
    */
   isUnanswered(address: string): boolean;
-  /** Returns the number of queued frames. */
   waiting(): number;
 }
 

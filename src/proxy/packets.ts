@@ -176,7 +176,6 @@ class Gate implements PacketGate, SeenFrame {
     return !rejected && this.#send(ruling);
   }
 
-  /** The label that the current packet carries. */
   get label(): Uint8Array {
     if (this.#bodyAt === this.#packetAt) return NO_BYTES;
     if (this.state === 'own') return ownLabelOf(this.#context, this.direction);
@@ -366,7 +365,6 @@ function mayOvertakeBroadcasts(message: Message): boolean {
   return VITAL.has(message.type) && !(message.type === 'dead' && message.From === message.Node);
 }
 
-/** The properties that all packets of one direction share. */
 interface PacketChannel {
   readonly direction: Direction;
   readonly transport: Transport;

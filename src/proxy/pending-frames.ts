@@ -71,7 +71,6 @@ export function canAsk({ byListing, asksMembers }: Pick<AdmissionRules, 'byListi
 }
 
 export interface PendingFramesOptions {
-  /** Whether the fence has any way to look up a peer (see the function `canAsk`). */
   canAsk(): boolean;
   /**
    * Whether the fence is still determining its initial stage. Until that stage is known, every frame waits, unless
@@ -87,7 +86,6 @@ export interface PendingFramesOptions {
   now(): number;
   /** The longest time that a frame waits. If 0, frames do not wait, but their peers are still looked up. */
   readonly waitMs: number;
-  /** The maximum number of queued bytes. */
   readonly bytesMax: number;
 }
 

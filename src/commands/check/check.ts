@@ -64,7 +64,6 @@ export interface CheckOptions {
   readonly clock: Clock;
   readonly gateway: GatewayFile;
   readonly target: Target;
-  /** The directory of the Helm chart. */
   readonly chart: string;
   onProgress(progress: CheckProgress): void;
 }

@@ -20,7 +20,6 @@ import { KUBECTL_MAX_MS, type Kubectl, spawnKubectl } from './kubectl.ts';
 import { withLargePages } from './large-lists.ts';
 import { overridesCluster, type Target } from './target.ts';
 
-/** Matches the proxy's URL in error messages. */
 export const PROXY_URL = /http:\/\/(localhost|127\.0\.0\.1:\d+\/[0-9a-f]{32})/;
 
 /** Rancher and others serve the API under a path prefix, which the proxy drops unless --append-server-path is set. */

@@ -44,7 +44,6 @@ export interface FitFacts {
   readonly namespaces: readonly Namespace[];
   readonly isInstalled: boolean;
   readonly target: Target;
-  /** The directory of the Helm chart. */
   readonly chart: string;
 }
 

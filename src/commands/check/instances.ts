@@ -69,7 +69,6 @@ export interface InstanceFacts extends HashRings, InstanceAddressFacts {
   readonly kubectl: string;
 }
 
-/** The maximum number of commands in one finding. */
 const COMMANDS_MAX = 20;
 
 type Placed = Instance & { readonly ring: HashRing };

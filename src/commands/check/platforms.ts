@@ -15,7 +15,6 @@
 
 type Version = readonly number[];
 
-/** The fields of a Node object that describe its platform. */
 export interface NodeDescription {
   readonly name: string;
   readonly labels: Readonly<Record<string, string>>;

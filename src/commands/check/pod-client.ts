@@ -63,7 +63,6 @@ export class PodClient {
     this.#tunnels = new TunnelPool(forwarder);
   }
 
-  /** The pod's manifest, as JSON. */
   manifest(pod: Pod, limits: PageLimits, deadline: AbortSignal): Promise<Page> {
     return this.#api.page(podPath(pod), limits, deadline).catch((error: ApiError) => error);
   }

@@ -35,7 +35,6 @@ export interface PortForwarder {
   open(pod: Pod, port: number, deadline: AbortSignal): Promise<Tunnel>;
 }
 
-/** A running `kubectl port-forward`. */
 export interface PortForward {
   readonly localPort: number;
   /** Resolves with the reason when kubectl exits. */

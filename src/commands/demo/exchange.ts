@@ -20,7 +20,6 @@ import type { Endpoint } from '../../proxy/contract.ts';
 import { MEMBERS_MAX, STREAM_MAX_BYTES } from './settings.ts';
 import type { MemberTable } from './table.ts';
 
-/** The parts of a member that an exchange needs. */
 export interface ExchangeHost {
   readonly table: MemberTable;
   readonly streamTimeoutMs: number;

@@ -31,7 +31,6 @@ export const appOf = ({ address, port }: Endpoint): Endpoint => ({ address, port
 
 export interface DemoFences extends StoryFences {
   readonly url: string;
-  /** Starts the fence of a pod. */
   readonly connect: ConnectPod;
   stop(): Promise<void>;
 }

@@ -296,7 +296,6 @@ function pickRandom(
 
 /** Pings that wait for their ack, by sequence number (state.go `setProbeChannels`, `invokeAckHandler`). */
 interface Acks {
-  /** A new sequence number. */
   next(): number;
   /**
    * Resolves with whether the ack for `seq` arrived within `timeoutMs`. Resolves with false immediately if too many

@@ -29,16 +29,13 @@ export interface Rejected {
   readonly streams: number;
 }
 
-/** The fence operations that the scenario needs. */
 export interface StoryFences {
   rejected(): Rejected;
-  /** Whether every fence of the cluster is at `enforce`. */
   isEnforcing(cluster: ClusterName): boolean;
   /** Forces every fence to the stage `observe`. */
   observe(): Promise<void>;
 }
 
-/** Returns the command that forces a ring to `enforce`. */
 type EnforceCommand = (ring: ClusterName) => string;
 
 export interface Play {
@@ -77,7 +74,6 @@ export async function playOpening({ pods, narrator, chapters, signal, speed }: P
   chapters.add(`green-2 crashes. A new pod, blue-2, gets its address, ${address}.`);
 }
 
-/** Starts a pod, and joins it to the first pod of its cluster. */
 async function startAndJoin(pods: Pods, name: string): Promise<Pod> {
   const pod = await pods.start(name);
   const [first] = pods.running(pod.spec.cluster);
@@ -280,7 +276,6 @@ export function podSpecs(net: string, port: number): readonly PodSpec[] {
 /** Connects a pod to its peers, directly or through a fence that starts and stops with the pod. */
 export type ConnectPod = (pod: PodSpec) => Promise<{ readonly transport: TransportMaker; close(): Promise<void> }>;
 
-/** A running pod. */
 interface Pod {
   readonly spec: PodSpec;
   readonly member: EmbeddedMember;

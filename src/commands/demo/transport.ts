@@ -20,7 +20,6 @@ export interface DemoTransport {
   stop(): Promise<void>;
 }
 
-/** Receives a member's inbound traffic. */
 export interface InboundHandler {
   /** Handles a UDP packet. The implementation may keep the buffer after the call returns. */
   packet(packet: Uint8Array, from: Endpoint): void;

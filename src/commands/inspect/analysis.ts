@@ -20,7 +20,6 @@ import { type CaptureFinding, type FrameLine, type MessageCounts, timeText } fro
 import { CapturedExchange, CollectBudget, isGossip } from './stream.ts';
 import { Traffic } from './traffic.ts';
 
-/** Which ports carry gossip. */
 export interface PortFilter {
   /** True for `--port any`. Gossip is then recognised by its content. */
   readonly any: boolean;

@@ -190,7 +190,6 @@ export class Findings {
   }
 }
 
-/** Formats a label for use in a sentence. */
 export function labelName(label: LabelText): string {
   return label === null ? 'no label' : `label "${label}"`;
 }

@@ -136,7 +136,6 @@ export class CapturedRings {
     if (message.type === 'alive') this.#named(tupleOf(message.Node, message), true, sender.evidence('alive'));
   }
 
-  /** Records one member entry of a push/pull. */
   node(sender: Sender, node: PushPullNode): void {
     this.#ringOf(sender)?.node(sender.source, node);
     this.#named(tupleOf(node.Name, node), node.State === NODE_STATE.alive, sender.evidence('push/pull'));

@@ -26,7 +26,6 @@ const READ_ERRORS: Readonly<Record<string, string>> = {
 interface InputOptions {
   /** Whether to wait for more data at the end of a file. */
   readonly follow: boolean;
-  /** Stops reading when aborted. */
   readonly signal: AbortSignal;
   /**
    * Called for each chunk that is read. `bytes` is the chunk's size before decompression. `totalBytes` is the file's

@@ -25,7 +25,6 @@ export interface InspectFlags {
   readonly port?: readonly string[];
 }
 
-/** The interval between the summaries of `--follow`. */
 const SUMMARY_INTERVAL_MS = 30_000;
 
 /** Resolves with the exit code; rejects with a CliError when a flag is wrong or the capture cannot be read. */

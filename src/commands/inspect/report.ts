@@ -98,7 +98,6 @@ export interface InstanceRow {
   readonly zone: string;
   readonly state: string;
   readonly label: LabelText;
-  /** The time of the instance's last heartbeat. */
   readonly heartbeatAt: string | null;
 }
 

@@ -64,7 +64,6 @@ export class CapturedExchange implements ConnectionSink {
   request: StreamSide | undefined;
   answer: StreamSide | undefined;
   bytes = 0;
-  /** The number of bytes missing from the capture. */
   missing = 0;
   /** When the connection was seen last. */
   moment: Moment = { number: 0, atMs: undefined };

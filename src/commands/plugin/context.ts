@@ -12,7 +12,6 @@ import { pluginError } from './messages.ts';
  * undefined only in a pod, where kubectl uses the service account, or if other flags select the cluster.
  */
 export interface Cluster extends Target {
-  /** The context's default namespace. */
   readonly defaultNamespace?: string | undefined;
 }
 

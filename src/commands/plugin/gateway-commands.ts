@@ -29,7 +29,6 @@ export type PluginFlags = Target & GatewayFilter & Choice;
 
 interface Connection {
   readonly cluster: Cluster;
-  /** All gateway pods of the installation. */
   readonly pods: readonly Pod[];
   readonly gateways: Gateways;
   readonly first: RespondingGateway;

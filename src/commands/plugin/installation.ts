@@ -19,7 +19,6 @@ export interface GatewayFilter extends InstallationFlags {
 }
 
 export interface Installation {
-  /** All gateway pods, in any state. */
   readonly pods: readonly Pod[];
   /** The running gateways that match the filter, ready ones first. */
   readonly candidates: readonly Pod[];

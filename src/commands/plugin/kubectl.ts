@@ -16,7 +16,6 @@ const OUTPUT_MAX_BYTES = 256 * 1024 * 1024;
  */
 const LOGIN_MESSAGES_AFTER_MS = 2_000;
 
-/** kubectl failed, or was stopped. */
 export class KubectlError extends Error {
   override readonly name = 'KubectlError';
   readonly isForbidden: boolean;

@@ -109,7 +109,6 @@ export class LruMap<V> {
     return this.#oldest?.key;
   }
 
-  /** Stores `value` as the newest entry. */
   set(key: string, value: V): void {
     const known = this.#nodes.get(key);
     if (known === undefined) {

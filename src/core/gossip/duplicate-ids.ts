@@ -13,7 +13,6 @@ import { BoundedTable } from './bounded.ts';
  */
 export const OVERWRITES = { count: 5, keptMs: 90_000 } as const;
 
-/** How many addresses are kept for one ID. */
 const ADDRESSES_MAX = 8;
 
 /** An instance ID that several running processes use. The strings are not escaped. */

@@ -102,7 +102,6 @@ export function tupleKey({ name, address, port }: Tuple): string {
   return `${endpointKey(address, port)} ${name}`;
 }
 
-/** A key for an address and port. */
 export function endpointKey(address: string, port: number): string {
   return `${address} ${port}`;
 }

@@ -385,7 +385,6 @@ export class AppName {
  * names. adoption/readiness/ownership.ts uses these fields to decide which ring the member or instance belongs to.
  */
 export interface GossipSigns {
-  /** Whether it is our own app. */
   readonly app?: boolean | undefined;
   /** If the member or instance belongs to another cluster, that cluster's label. */
   readonly foreignLabel: Uint8Array | undefined;
@@ -408,7 +407,6 @@ export interface GossipSigns {
 
 /** A member, together with what the fence has learned from the frames that came from the member's address. */
 export interface MemberView extends Member, Omit<GossipSigns, 'outside'> {
-  /** Whether it is our own app. */
   readonly app: boolean;
   /**
    * Which kind of cluster label the member's own frames carry, such as ours, a foreign one or none. Undefined if the

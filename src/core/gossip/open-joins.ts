@@ -15,7 +15,6 @@ import { type FrameSource, isFromPeer, isOwnGossip } from './gossip.ts';
  * transport.
  */
 export interface Contact {
-  /** The peer's address. */
   readonly address: string;
   readonly transport: 'native' | 'dskit' | 'alertmanager';
   readonly atMs: number;

@@ -63,7 +63,6 @@ export function slotsFor(peers: number): number {
   return slots;
 }
 
-/** Returns the size in bytes of a buffer with `slots` slots. */
 export function recordsBytes(slots: number): number {
   return HEADER_BYTES + slots * RECORD_BYTES + usedSlotsBytes(slots);
 }

@@ -75,7 +75,6 @@ export interface PeerTable {
    * already has a later time, the later time stays.
    */
   restore(address: Uint8Array, ownMs: number, nowMs: number): void;
-  /** Records that a frame was sent to the address and port. */
   sent(address: Uint8Array, port: number, nowMs: number): void;
   /**
    * Counts an unlabelled frame, spoofed or not. Call it only for allowlisted peers, so that unknown peers cannot fill
@@ -106,7 +105,6 @@ export interface PeerTable {
   lastLossMs(): number;
 }
 
-/** Returns the buffer size in bytes for a table of `peers` peers. */
 export function peerTableBytes(peers: number): number {
   return recordsBytes(slotsFor(peers));
 }

@@ -123,7 +123,6 @@ export function isSkipped(
   return at < end && bytes[at] === MESSAGE_TYPE.user && !readsUserMessages(source);
 }
 
-/** The maximum length of an excerpt. */
 export const EXCERPT_MAX_CHARS = 200;
 
 /** The space reserved for the suffix ` | +N`. */
@@ -196,7 +195,6 @@ function endpoint(address: Uint8Array, port: number): string {
 }
 
 export interface StreamBudget {
-  /** The maximum number of bytes read from a stream. */
   readonly maxBytes: number;
   /** The maximum size of an encrypted message, which is buffered until it is complete. */
   readonly sealedBytes: number;
@@ -347,7 +345,6 @@ class StreamInspection {
     if (!isFencePing(start)) this.#gossip.frame(this.#source, form);
   }
 
-  /** Handles the end of the input. */
   #endReader(complete: boolean): void {
     const { failure } = this.#reader.end();
     if (failure !== undefined && complete) this.#fail(failure);

@@ -67,7 +67,6 @@ export interface Seals {
    */
   stream(source: FrameSource): { push(chunk: Uint8Array): boolean };
   peers(nowMs: number): readonly SealedPeer[];
-  /** The number of addresses that were evicted. */
   evictions(): number;
 }
 
@@ -174,7 +173,6 @@ function viewOf(evidence: Evidence, nowMs: number, windowMs: number): SealedPeer
 
 /** The fence's own encryption settings, which determine the advice. */
 interface SealingHere {
-  /** How many gossip keys the fence has. */
   readonly keys: number;
   readonly reseal: boolean;
 }

@@ -149,7 +149,6 @@ const OWN_TUPLES_PER_MEMBER = 2;
 
 const PRUNE_EVERY_MS = 30_000;
 
-/** The header of a push/pull. */
 export interface PushPullHeader {
   readonly nodes: number;
   readonly userStateBytes: number;
@@ -386,7 +385,6 @@ export class GossipView {
     return tables.isRepeat({ atMs: source.atMs, nodes, changes: this.changes() });
   }
 
-  /** Records a row of a push/pull. */
   node(source: FrameSource, node: PushPullNode): void {
     if (node.State === NODE_STATE.alive && !isFromPeer(source)) this.#noteOtherPod(source, tupleOf(node.Name, node));
     const isOwn = isOwnGossip(source);
@@ -521,7 +519,6 @@ export class GossipView {
     };
   }
 
-  /** Whether `name` is the local app's member name. */
   isApp(name: string): boolean {
     return this.#members.isApp(name);
   }
@@ -574,7 +571,6 @@ export class GossipView {
     return this.#merge.alarms();
   }
 
-  /** The total number of alarms raised. */
   alarmsRaised(): number {
     return this.#merge.raised;
   }

@@ -199,7 +199,6 @@ function matchCidrs(cidrs: readonly Cidr[]): (address: Uint8Array) => boolean {
   };
 }
 
-/** How many leading bits two addresses share. */
 function commonBits(a: Uint8Array, b: Uint8Array): number {
   for (let i = 0; i < a.length; i++) {
     const differing = (a[i] as number) ^ (b[i] as number);

@@ -73,7 +73,6 @@ export interface Allowance extends Claim {
 
 export interface AllowanceFacts {
   readonly nowMs: number;
-  /** The name of the fence's ring. */
   readonly ring: string;
   /** Undefined if the fence does not run in a gateway. */
   readonly pods: KnownPods | undefined;

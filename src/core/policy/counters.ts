@@ -74,7 +74,6 @@ const QUARANTINE_DROPPED_AT = STRIPPED_AT + 1;
 const IN_KERNEL_AT = QUARANTINE_DROPPED_AT + 1;
 const SIZE = IN_KERNEL_AT + 1;
 
-/** The size of one counter buffer. */
 export const COUNTER_BYTES = SIZE * Float64Array.BYTES_PER_ELEMENT;
 
 /** The methods that increment the counters in one buffer. Only one thread may use them. */

@@ -32,7 +32,6 @@ export type LabelState = (typeof LABEL_STATES)[number];
 export const FRAME_STATES = ['own', 'none', 'foreign', 'opaque', 'sealed', ...MALFORMED_REASONS] as const;
 export type FrameState = (typeof FRAME_STATES)[number];
 
-/** A state's position in FRAME_STATES. */
 export const STATE_INDEX = Object.fromEntries(FRAME_STATES.map((state, i) => [state, i])) as Record<FrameState, number>;
 
 const MALFORMED: ReadonlySet<string> = new Set(MALFORMED_REASONS);

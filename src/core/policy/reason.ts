@@ -50,7 +50,6 @@ export const REJECT_REASONS = [
 export type LimitedReason = (typeof LIMITED_REASONS)[number];
 export type RejectReason = (typeof REJECT_REASONS)[number];
 
-/** A reason's position in REJECT_REASONS. */
 export const REASON_INDEX = Object.fromEntries(REJECT_REASONS.map((reason, i) => [reason, i])) as Record<
   RejectReason,
   number

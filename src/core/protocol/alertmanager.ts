@@ -42,7 +42,6 @@ export interface AlertmanagerFrame extends AlertmanagerMessage {
   readonly end: number;
 }
 
-/** A frame that is not complete. */
 interface PartialFrame {
   readonly ok: true;
   readonly done: false;

@@ -175,7 +175,6 @@ export interface RingInstance {
   readonly tokens: number;
 }
 
-/** An instance with the KV key of its hash ring. */
 export type KeyedInstance = RingInstance & { readonly key: string };
 
 /**

@@ -127,7 +127,6 @@ function isAuthentic(decipher: DecipherGCM): boolean {
   }
 }
 
-/** Made by createKeyring. */
 export type Keyring = PrivateKeyring;
 
 /**

@@ -53,7 +53,6 @@ export function sameBytes(a: Uint8Array, b: Uint8Array): boolean {
 export interface DatagramSizes {
   /** The payload size without the label. */
   readonly bytes: number;
-  /** The size of the label header. */
   readonly labelBytes: number;
   readonly mtu: number;
   /** The largest payload that fits into the MTU after the IP and UDP headers. */

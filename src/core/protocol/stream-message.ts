@@ -130,7 +130,6 @@ const FINAL: ReadonlySet<CodecReason> = new Set([
   'user_bytes_limit',
 ]);
 
-/** A reader of one stream, which calls `visitor`. */
 export function createStreamReader(visitor: StreamVisitor, bounds: StreamBounds = {}): StreamReader {
   return new LayeredReader(visitor, bounds);
 }

@@ -15,7 +15,6 @@ const FENCE = fenceSchema.parse({ name: SAMPLE.name, cluster: SAMPLE.cluster, tr
 /** The settings that differ for each pod. */
 export interface OwnSettings {
   readonly name: string;
-  /** The cluster label. */
   readonly cluster: string;
   readonly port: number;
 }

@@ -23,7 +23,6 @@ export const namespaces = z
 
 const file = (what: string) => z.string().min(1).optional().describe(what);
 
-/** The API server's URL and the credentials for it. */
 export const api = z
   .strictObject({
     server: z

@@ -58,7 +58,6 @@ const EVERYONE: readonly Cidr[] = [
  */
 const CIDRS_MAX = 10_000;
 
-/** The allowlist settings of a fence (config/resolve.ts). */
 export interface AdmissionConfig {
   readonly cidrs: readonly Cidr[];
   readonly sources: readonly Source[];

@@ -12,7 +12,6 @@ import {
 } from '../../core/policy/allowances.ts';
 import type { PodRecords } from './pod-records.ts';
 
-/** How often expired allowances are removed. */
 const REVIEW_INTERVAL_MS = 1_000;
 /** The maximum number of allowances that `grant` adds. The oldest is dropped first. */
 export const GRANTED_MAX = 10_000;

@@ -27,7 +27,6 @@ import type { SourceAnswer } from './resolver.ts';
  * a 64 KiB DNS message cannot hold this many targets.
  */
 const TARGETS_MAX = 2_000;
-/** How many targets are resolved concurrently. */
 const TARGETS_AT_ONCE = 32;
 
 /** How long a name in the hosts file waits for DNS. A host that relies on that file may have no name server. */

@@ -7,7 +7,6 @@ export interface ListedEndpoint {
   readonly port: number;
 }
 
-/** The ports that one source lists. */
 export class PortListing {
   readonly #byAddress = new Map<string, number[]>();
   readonly #ports = new Set<number>();

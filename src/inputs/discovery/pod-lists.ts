@@ -45,7 +45,6 @@ export interface PodLists {
   of(ring: string): PodList;
 }
 
-/** The pods of one ring. */
 export interface PodList {
   watch(onChange: () => void): WatchedPods;
 }

@@ -37,7 +37,6 @@ export const GONE_MAX = 64;
 /** The maximum number of addresses in the grace period, per source. Beyond it, the oldest are dropped. */
 export const LEFT_MAX = 10_000;
 
-/** The result of one look-up. */
 export interface SourceAnswer {
   /**
    * IP addresses in any order and notation. A look-up can consist of several queries. If one of them fails, the list
@@ -73,7 +72,6 @@ export interface SourceAnswer {
   readonly services?: readonly RingService[];
 }
 
-/** The health of one source. */
 export interface SourceStatus extends Source {
   /** The time of the last successful look-up, or 0 if there was none. */
   readonly lastSuccessMs: number;
@@ -160,7 +158,6 @@ export class SourceResolver {
     return this.#listed;
   }
 
-  /** Like `listed`, but only for DNS sources. */
   listedByDns(): readonly string[] {
     return this.#listedByDns;
   }
@@ -449,7 +446,6 @@ export function merged(lists: readonly Iterable<string>[], before: readonly stri
 
 const OVERFLOW_PROBLEM = `more than ${LEFT_MAX} addresses were removed from DNS within the grace period (admit.grace), so the addresses that were removed first are no longer allowed`;
 
-/** The state of one source: its last successful answer, and its addresses in the grace period. */
 class SourceState {
   readonly source: Source;
   readonly key: string;

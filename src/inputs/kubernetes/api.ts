@@ -47,7 +47,6 @@ export interface ApiSettings {
   readonly server: string;
   /** A Unix socket through which to reach the server, such as that of kubectl proxy. */
   readonly socketPath?: string;
-  /** The file with the bearer token. */
   readonly tokenFile?: string | undefined;
   /** The CAs that may sign the server's certificate. Defaults to the CAs that Node.js trusts. */
   readonly caFile?: string | undefined;

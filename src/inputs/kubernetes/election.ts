@@ -43,7 +43,6 @@ export interface ElectionOptions {
   readonly api: WritableApi;
   readonly clock: Clock;
   readonly namespace: string;
-  /** The name of the Lease. */
   readonly name: string;
   /** The name of this process's pod, which is in the Lease's namespace. */
   readonly identity: string;

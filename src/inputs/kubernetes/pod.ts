@@ -27,7 +27,6 @@ export interface Pod extends FenceWaitFields {
    * A finished pod's addresses may already belong to another pod.
    */
   readonly addresses: readonly string[];
-  /** Whether it uses the network namespace of its node. */
   readonly hostNetwork: boolean;
   /**
    * The node addresses and host ports that forward to this pod. Set if the pod declares host ports and its node's

@@ -10,7 +10,6 @@ export interface Service {
   readonly name: string;
   /** The Service's ClusterIPs, one per address family, normalised by `canonicalAddress`. */
   readonly addresses: readonly string[];
-  /** The labels by which the Service selects its pods. */
   readonly selector: Readonly<Record<string, string>>;
   /** The Service's TCP ports. */
   readonly ports: readonly ServicePort[];

@@ -9,7 +9,6 @@ import { ApiError } from './api-error.ts';
 import { cachedListQuery } from './cached-list.ts';
 import { fieldsOf } from './fields.ts';
 
-/** The page size of a list. */
 const PAGE_OBJECTS = 200;
 
 /**
@@ -23,7 +22,6 @@ export const OBJECTS_MAX = 50_000;
  */
 const TOO_MANY_PAUSE_MS = 600_000;
 
-/** The maximum backoff after failures. */
 export const BACKOFF_MAX_MS = 30_000;
 
 /** The maximum backoff after the first failure. It doubles with each further failure. */
@@ -164,7 +162,6 @@ export function relistNow(api: KubernetesApi): void {
   for (const relist of [...delayedRelists(api)]) relist();
 }
 
-/** Watches one collection. */
 function createSingleWatch<T extends { readonly uid: string }>(
   collection: Collection<T>,
   { api, clock, onChange, onProblem }: WatchOptions,

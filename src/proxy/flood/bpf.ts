@@ -20,7 +20,6 @@ export const INSTRUCTIONS_MAX = 4_096;
 /** The size of one instruction (struct sock_filter). */
 export const INSTRUCTION_BYTES = 8;
 
-/** Instruction codes. */
 export const BPF = {
   loadWord: 0x20,
   loadHalf: 0x28,
@@ -59,7 +58,6 @@ export class BpfProgram {
   readonly #labels = new Map<string, number>();
   #labelsMade = 0;
 
-  /** Creates a unique label. */
   newLabel(): string {
     return `${this.#labelsMade++}`;
   }

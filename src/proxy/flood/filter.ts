@@ -24,7 +24,6 @@ import { IPV4_SOURCE, IPV6_SOURCE } from './interpreter.ts';
  * addresses.
  */
 export const BLOCKED_MAX = { 4: 256, 6: 64 } as const;
-/** The maximum number of allowed networks in a filter. */
 export const NETWORKS_MAX = 64;
 /** The highest value of `samplePerThousand`. At this value the filter drops nothing. */
 export const SAMPLE_MAX = 1_000;

@@ -5,7 +5,6 @@
 import { UDP_HEADER_BYTES } from '../../core/protocol/limits.ts';
 import { BPF, INTERFACE_INDEX, NETWORK_AT, RANDOM } from './bpf.ts';
 
-/** A datagram that has been received. */
 export interface ReceivedDatagram {
   /** Holds the payload and the source address. */
   readonly memory: Uint8Array;

@@ -15,7 +15,6 @@ import { FloodGuard } from './guard.ts';
 import { watchKernelDrops } from './kernel-drops.ts';
 
 export interface ListenGuard {
-  /** Watches a bound socket until `stop`. */
   watch(socket: UdpSocket): void;
   /** Call this each time the fence rejects traffic. */
   rejected(rejection: Rejection): void;

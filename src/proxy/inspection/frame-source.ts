@@ -20,7 +20,6 @@ const HEAD_BYTES = 24;
 /** This is more than enough for an IPv6 address, which has at most 45 characters. */
 const ADDRESS_MAX_CHARACTERS = 64;
 
-/** The maximum size of a serialised FrameSource. */
 export const SOURCE_MAX_BYTES = HEAD_BYTES + ADDRESS_MAX_CHARACTERS + LABEL_MAX_BYTES;
 
 export function sourceBytes({ peer, label }: FrameSource): number {

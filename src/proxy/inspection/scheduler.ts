@@ -26,7 +26,6 @@ const IDLE_FROM = 0.5;
  * inspection can save up, so that an idle period does not build up credit for a flood.
  */
 export const RUN_MS = 4;
-/** The maximum duration of `catchUp`. */
 export const CATCH_UP_RUN_MS = 50;
 /** The interval between runs while frames are queued. */
 const BUSY_INTERVAL_MS = 10;
@@ -49,7 +48,6 @@ const TURN_BYTES = 16 * 1024;
  */
 const FRAME_BYTES = 64;
 
-/** A queue of frames to inspect (queue.ts). */
 interface InspectionQueue {
   waiting(): boolean;
   /** Whether the inspection of a frame has begun, but not finished. */
@@ -58,13 +56,11 @@ interface InspectionQueue {
   inspectNext(): number | undefined;
 }
 
-/** One fence's queues and byte budget. */
 export interface InspectedFence {
   readonly queues: readonly InspectionQueue[];
   readonly bytesPerSecond: number;
 }
 
-/** The thread's clock and timers. */
 export interface SchedulerHost {
   /** Returns monotonic time in fractional milliseconds. */
   now(): number;

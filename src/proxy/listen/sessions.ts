@@ -218,7 +218,6 @@ class PortSearch {
  */
 const IDLE_REMOTES_MAX = 1_024;
 
-/** The state that a fence keeps for one remote peer across packets. */
 export class Remote {
   readonly peer: CachedPeer;
   /** The address in the format of Node.js sockets: with its zone, and with IPv4 mapped to IPv6 on an IPv6 socket. */

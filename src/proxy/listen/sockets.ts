@@ -94,7 +94,6 @@ function enlargeBuffer(udp: UdpSocket): void {
   }
 }
 
-/** The errno of a failed call. */
 function codeOf(cause: unknown): string {
   return (cause as NodeJS.ErrnoException | undefined)?.code ?? 'unknown';
 }

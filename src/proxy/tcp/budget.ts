@@ -31,10 +31,8 @@ export class HoldBudget {
   readonly #sharedBytes: number;
   /** The open claims, in order of arrival. */
   readonly #claims = new LinkedList<Claim>();
-  /** The number of claims that are waiting for capacity. */
   #waiting = 0;
   readonly #ofPeer = new PeerSums();
-  /** The stream that is using the reserve. */
   #reserveUser: Claim | undefined;
   #used = 0;
 
@@ -53,7 +51,6 @@ export class HoldBudget {
     return claim;
   }
 
-  /** Implements HoldClaim.take. */
   take(claim: Claim, bytes: number): boolean {
     if (!claim.linked) return true;
     this.#count(claim, bytes);
@@ -248,7 +245,6 @@ export class AnnouncedBudget {
   }
 }
 
-/** The budgets of one direction's streams. */
 export interface StreamBudgets {
   readonly held: HoldBudget;
   readonly announced: AnnouncedBudget;

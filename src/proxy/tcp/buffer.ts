@@ -63,7 +63,6 @@ export abstract class Hold implements Held {
     this.#scanning = new WorkSequence(settings.timers);
   }
 
-  /** Pause and resume reading. */
   protected abstract pause(): void;
   protected abstract resume(): void;
   /**

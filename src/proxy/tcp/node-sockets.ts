@@ -98,7 +98,6 @@ export class NodeSocket implements StreamSocket {
     return this;
   }
 
-  /** Called by the `data` listener. */
   onData(chunk: Buffer): void {
     this.#isTakingChunk = true;
     this.owner?.onData(this, chunk);

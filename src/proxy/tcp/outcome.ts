@@ -41,14 +41,12 @@ export class OutcomeWatch {
     this.progressed();
   }
 
-  /** Records that the app has closed or reset its connection. */
   appClosed(): void {
     if (this.#hasAppClosed) return;
     this.#hasAppClosed = true;
     if (!this.#hasPeerFinished && this.#now() - this.#activeMs >= STALLED_AFTER_MS) this.#settle('stalled');
   }
 
-  /** Records that the peer has sent a FIN. */
   peerFinished(): void {
     this.#hasPeerFinished = true;
     if (!this.#hasResponse && !this.#hasAppClosed) this.#settle('closed');

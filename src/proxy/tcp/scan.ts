@@ -42,7 +42,6 @@ const KEPT_EXPANSION_BYTES = 128 * 1024;
 
 /** How a scanned message is to be labelled and encrypted when it is forwarded. */
 export interface ReleaseAs {
-  /** Whether a label header precedes the message. */
   readonly labelled: boolean;
   /**
    * The AES-GCM associated data with which to re-encrypt a decrypted message: either the label, or none. If undefined,
@@ -82,7 +81,6 @@ export abstract class StreamScan {
    */
   abstract release(as: ReleaseAs): Work<Released>;
 
-  /** Signals the end of the stream. */
   *end(): Work {}
 
   /** The exploit that would harm the receiver; undefined if none was found. */
@@ -159,7 +157,6 @@ export abstract class StreamScan {
   }
 }
 
-/** Returns a result that forwards the bytes unchanged. */
 export function unchanged(bytes: readonly Uint8Array[]): Released {
   return { bytes, resealed: false, stripped: 0, dropped: 0 };
 }
@@ -176,7 +173,6 @@ export interface StreamRules extends SealLabels {
   readonly releases: boolean;
 }
 
-/** Whether a message with this first byte has to be scanned at all. */
 export function needsScan({ shield, quarantine, keyring }: StreamRules, messageType: number | undefined): boolean {
   if (messageType === undefined) return false;
   if (messageType === MESSAGE_TYPE.encrypt) return keyring !== undefined;

@@ -35,7 +35,6 @@ export class IdleOwner implements SocketOwner {
   onClose(_socket: StreamSocket, _hadError: boolean): void {}
 }
 
-/** A connection that `reset` can end. */
 export interface Resettable {
   /** Whether the socket is closed or closing. */
   readonly destroyed: boolean;

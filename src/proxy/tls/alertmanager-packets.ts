@@ -42,7 +42,6 @@ const LENGTH_FIELDS_MAX_BYTES = 8;
  */
 export const HELD_CHUNKS_MAX = 1024;
 
-/** The parts of the fence that a connection needs. */
 export interface AlertmanagerParts {
   readonly context: FenceContext;
   readonly settings: StreamSettings;
@@ -254,7 +253,6 @@ export class AlertmanagerPackets implements Connection {
     this.cut();
   }
 
-  /** Concatenates all buffered chunks. */
   #join(): Buffer {
     if (this.#chunks.length < 2) return this.#chunks[0] ?? NO_BYTES;
     const held = Buffer.concat(this.#chunks);
@@ -262,7 +260,6 @@ export class AlertmanagerPackets implements Connection {
     return held;
   }
 
-  /** Removes the first `bytes` from the buffer and returns them. */
   #take(bytes: number): Buffer {
     const held = this.#join();
     this.#heldBytes -= bytes;

@@ -10,7 +10,6 @@ import type { SecureContext } from 'node:tls';
 import type { Direction } from '../../core/policy/decide.ts';
 import type { Chain, Credentials } from './credentials.ts';
 
-/** The app as a TLS server. */
 export interface TlsApp {
   /**
    * Fetches the app's certificates. `peer` selects the address family. Resolves to an empty chain if the handshake

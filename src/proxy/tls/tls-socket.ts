@@ -208,7 +208,6 @@ export interface ServerCheck {
   readonly sni: string;
   /** The name or address that the certificate must contain. If undefined, any is accepted. */
   readonly name: string | undefined;
-  /** The protocol to offer with ALPN. */
   readonly protocol?: string | undefined;
 }
 

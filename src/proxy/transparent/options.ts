@@ -23,7 +23,6 @@ export interface TransparentOptions {
    * sends no commands to the kernel.
    */
   readonly hold?: HoldSettings | undefined;
-  /** The app's network namespace. */
   readonly network: Network;
   readonly streams: StreamSettings;
   readonly worker: WorkerOptions;

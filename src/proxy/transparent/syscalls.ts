@@ -454,7 +454,6 @@ export function inNamespace(calls: Syscalls, fd: number | undefined): Syscalls {
 /** struct linger {onoff i32, linger i32}: enabled, with a timeout of 0. */
 const LINGER_ZERO = Buffer.from(new Int32Array([1, 0]).buffer);
 
-/** A failed system call. */
 export class SystemError extends Error {
   override readonly name = 'SystemError';
   /** The name of its errno. */

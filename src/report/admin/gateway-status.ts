@@ -24,7 +24,6 @@ import type { ProcessState } from './state.ts';
  * peers.
  */
 const ROWS_MAX = 5;
-/** The maximum age of a listed rejection. */
 const REJECTION_AGE_MAX_MS = 600_000;
 
 export async function gatewayStatus(gateway: GatewayState, state: ProcessState): Promise<GatewayStatus> {

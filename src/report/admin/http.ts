@@ -23,7 +23,6 @@ export interface AdminRequest {
   /** The path alone, starting with a slash. */
   readonly path: string;
   readonly query: URLSearchParams;
-  /** The headers that a route reads. */
   readonly headers: {
     readonly accept?: string | undefined;
     readonly acceptEncoding?: string | undefined;

@@ -32,7 +32,6 @@ const KEEP_ALIVE_MS = 5_000;
 export const ADMIN_CONNECTIONS_MAX = 128;
 
 export interface AdminServer {
-  /** The listen address. */
   readonly address: Endpoint;
   /** Stops the server and closes its open connections. */
   stop(): Promise<void>;

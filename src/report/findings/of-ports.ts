@@ -6,7 +6,6 @@ import { type Finding, found } from './finding.ts';
 import type { RingReading } from './reading.ts';
 import { nameList } from './words.ts';
 
-/** The most ports that are reported for one ring. */
 const PORTS_MAX = 5;
 
 export function unfencedPortFindings(ports: readonly UnfencedPort[]): Finding[] {

@@ -28,7 +28,6 @@ export interface MetricSpec<Scrape> extends MetricHead {
   read(scrape: Scrape): readonly MetricValue[];
 }
 
-/** A metric with its current series. */
 export interface MetricFamily extends MetricHead {
   readonly values: readonly MetricValue[];
 }

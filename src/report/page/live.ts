@@ -16,9 +16,7 @@ export type FeedState = 'connecting' | 'live' | 'lost' | 'refused';
 
 export interface Live {
   readonly connection: FeedState;
-  /** Why the connection was refused. */
   readonly refusal?: string;
-  /** The latest overview. */
   readonly overview?: Overview;
   /** How far the server's clock is ahead of the browser's. */
   readonly skewMs: number;

@@ -24,7 +24,6 @@ export interface AdminCall extends AdminPath {
   readonly body?: unknown;
   /** Whether the address was discovered rather than given by the user. It may then belong to anyone's pod by now. */
   readonly isDiscovered?: boolean;
-  /** Defaults to TIMEOUT_MS. */
   readonly timeoutMs?: number | undefined;
 }
 

@@ -29,7 +29,6 @@ export function gatewayProblems(gateway: WithFindings | null, chosen: string | u
   return all.flatMap(({ ring = chosen, text }) => (chosen === undefined || ring === chosen ? text : []));
 }
 
-/** Returns the finding's text, with its title in colour. */
 export function findingText(finding: Pick<ShownFinding, 'code' | 'text'>): Text {
   const { title = '' } = rowOf(finding);
   const length = finding.text.startsWith(title) ? title.length : 0;

@@ -15,7 +15,6 @@ export const TIMEOUT_MS = 5_000;
 export const ANSWER_MAX_BYTES = 32 * 1024 * 1024;
 
 export interface AdminPath {
-  /** The URL of the admin API. */
   readonly admin: string;
   readonly path: string;
 }

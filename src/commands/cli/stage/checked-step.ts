@@ -5,7 +5,6 @@ import type { FenceResult } from '../../../control/api/stage-change.ts';
 import { STAGES, type Stage } from '../../../core/policy/stage.ts';
 
 export interface CheckedStep {
-  /** The result of each fence that responded. */
   readonly fences: readonly FenceResult[];
   /** The reasons why the fences would refuse the stage change, one line per reason. Empty if they would accept it. */
   readonly reasons: readonly string[];
@@ -29,7 +28,6 @@ export function isStarting({ code, error }: FenceResult): boolean {
   return code === 'starting' || error === STARTING_WHY;
 }
 
-/** The current stage of each fence that has one. */
 export function stagesOf({ fences }: Pick<CheckedStep, 'fences'>): readonly Stage[] {
   return fences.flatMap((row) => (isStarting(row) ? [] : (STAGES.find((stage) => stage === row.from) ?? [])));
 }

@@ -42,7 +42,6 @@ export interface FleetMember {
 
 /** The fence whose list of members the command uses. */
 interface ListingFence {
-  /** The address of its admin API. */
   readonly admin: string;
   readonly fence: string;
   /**

@@ -25,7 +25,6 @@ export interface FleetReplies {
   readonly serving: ReadonlySet<string>;
 }
 
-/** The criteria for evaluating the responses. */
 export interface Criteria {
   /** The stage that was requested. */
   readonly wanted: string;

@@ -9,7 +9,6 @@ import { type Choice, chosenRings } from '../client/overview.ts';
 
 export const STATUS_EXIT = { healthy: 0, problem: 2, unknown: 4 } as const;
 
-/** What `--fleet` has learned from other processes. */
 interface FleetResult {
   readonly rings?: readonly RingOverview[];
   /** Whether a fence did not respond, or a part of a response was invalid. */

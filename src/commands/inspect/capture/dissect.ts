@@ -76,7 +76,6 @@ export interface Dissector {
   otherPorts(top: number): readonly { readonly port: number; readonly frames: number }[];
   /** The unsupported link types that were seen. */
   unknownLinks(): readonly number[];
-  /** The number of datagrams with missing fragments. */
   lostDatagrams(): number;
   /** The number of connections that were abandoned to limit memory use. */
   evictedConnections(): number;

@@ -126,7 +126,6 @@ export const FRAGMENTED_TIMEOUT_MS = 60_000;
  */
 export const FRAGMENTS_MAX = 1_366;
 
-/** The largest IP payload. */
 export const IP_PAYLOAD_MAX_BYTES = 65_535;
 
 /** A datagram that is still missing fragments. */

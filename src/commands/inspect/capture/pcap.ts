@@ -41,7 +41,6 @@ const VARIANTS: ReadonlyMap<number, Variant> = new Map([
   [0x4d3cb2a1, { order: LITTLE_ENDIAN, fractionsPerMs: 1e6 }],
 ]);
 
-/** Whether a file that starts with `magic` is a pcap file. */
 export function isPcap(magic: Uint8Array): boolean {
   return VARIANTS.has(u32be(magic, 0));
 }

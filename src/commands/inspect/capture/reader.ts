@@ -13,7 +13,6 @@ export interface CaptureReader {
    * not be modified before the next call.
    */
   push(chunk: Uint8Array): boolean;
-  /** Signals the end of the capture. */
   end(): void;
   /** Undefined until the first bytes have arrived. */
   format(): CaptureFormat | undefined;

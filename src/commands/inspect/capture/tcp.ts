@@ -12,7 +12,6 @@ export interface CapturedEndpoint {
 
 /** A position in the capture: a frame and its timestamp. */
 export interface Moment {
-  /** The frame's number. */
   readonly number: number;
   readonly atMs: number | undefined;
 }
@@ -81,7 +80,6 @@ export const TCP_HELD_TOTAL_MAX_BYTES = 64 * 1024 * 1024;
 
 interface TcpTable {
   segment(segment: TcpSegment, moment: Moment): void;
-  /** Signals the end of the capture. */
   end(moment: Moment): void;
   /** The number of connections that were abandoned to limit memory use. */
   evicted(): number;
@@ -296,7 +294,6 @@ export class TcpSide {
     return true;
   }
 
-  /** Records a FIN with the sequence number `seq`. */
   finish(seq: number): void {
     this.#finSeq ??= seq;
   }

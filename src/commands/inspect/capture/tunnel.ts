@@ -7,7 +7,6 @@ import { u16be } from './bytes.ts';
 import { decodeIp, type IpPacket, PROTOCOL } from './ip.ts';
 import { ETHERTYPE, findIp, LINK } from './link.ts';
 
-/** The frame inside a tunnel's packet. */
 export interface InnerFrame {
   readonly linkType: number;
   readonly bytes: Uint8Array;

@@ -9,7 +9,6 @@ import type { PeerHistory } from './peer-history.ts';
 /** Every error that a fence sends to a rejected client starts with this, in all releases. */
 export const FENCE_ERROR_PREFIX = 'ringfence: ';
 
-/** How many accusers are kept for one member. */
 const ACCUSERS_MAX = 8;
 /** An app responds to a push/pull before it merges the request, so its table may lack a member that is this new. */
 const MERGED_WITHIN_MS = 5_000;

@@ -5,7 +5,6 @@ import type { RejectReason } from '../../policy/reason.ts';
 export type ExchangeFailure = 'stalled' | 'reset' | 'closed' | 'rejected';
 export type ExchangeResult = 'completed' | ExchangeFailure;
 
-/** The limit for the text of an error, from a peer or from the kernel. */
 export const CAUSE_MAX_BYTES = 200;
 
 /** What is kept of the last failure of each kind. Names and causes are not escaped. */

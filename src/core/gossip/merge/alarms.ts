@@ -110,7 +110,6 @@ export class MergeWatch {
     return this.#own.evictions;
   }
 
-  /** The total number of alarms raised. */
   get raised(): number {
     return this.#raised;
   }
@@ -215,7 +214,6 @@ export class MergeWatch {
     return sighting !== undefined && this.belongsToOtherCluster(key, sighting, nowMs) ? sighting.label : undefined;
   }
 
-  /** Members that count as ours. */
   *ownTuples(): Generator<Tuple> {
     for (const tuple of this.#own.values()) if (tuple.own) yield tuple;
   }

@@ -24,7 +24,6 @@ interface ForeignLabel {
  */
 interface Suspect extends ForeignLabel, Tuple {}
 
-/** A member that was mentioned in gossip with a foreign cluster label. */
 export interface ForeignTuple extends ForeignSighting {
   /** Whether the member still counts as ours. */
   readonly own: boolean;

@@ -34,7 +34,6 @@ export function mentionIn(source: FrameSource, message: MentionedBy): Mention {
   return { atMs, direction, transport, kind, peer, answer, rejected, message, by };
 }
 
-/** A member that was mentioned under a foreign label. */
 export interface ForeignSighting extends Tuple {
   /**
    * A copy of the foreign cluster label on the first frame that mentioned the member. The sender controls these bytes.

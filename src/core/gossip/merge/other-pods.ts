@@ -24,7 +24,6 @@ import type { PodDirectory } from './pod-directory.ts';
  * copied with structured clone.
  */
 export interface PodScope {
-  /** The name of the fence's ring. */
   readonly ring: string;
   /**
    * Whether the stage is `observe`. At that stage, a pod may be a real member even if the gateway's selector does not

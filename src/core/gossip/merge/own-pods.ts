@@ -53,7 +53,6 @@ interface FenceClaim {
   readonly atMs: number;
 }
 
-/** A member that has been recognised as ours. */
 interface Recognised {
   /** When its pod was first found to be gone. Undefined while the pod is listed. */
   goneMs: number | undefined;

@@ -13,7 +13,6 @@ export class ByteQueue {
     return this.#bytes.subarray(this.#start, this.#end);
   }
 
-  /** Copies `chunk` to the end of the queue. */
   append(chunk: Uint8Array): void {
     if (this.#end + chunk.length > this.#bytes.length) {
       const held = this.view();
@@ -28,7 +27,6 @@ export class ByteQueue {
     this.#end += chunk.length;
   }
 
-  /** Removes the first `count` bytes. */
   take(count: number): void {
     this.#start += count;
     if (this.#start < this.#end) return;

@@ -22,7 +22,6 @@ const TWO_32 = 2 ** 32;
  * returns false, `failure` shows whether the message was valid.
  */
 export class ProtoReader {
-  /** The number of the current field. */
   field = 0;
   failure: CodecFailure | undefined;
   readonly #bytes: Uint8Array;
@@ -158,7 +157,6 @@ export class ProtoReader {
     return this.#valueAt;
   }
 
-  /** Offset of the next field. */
   get nextAt(): number {
     return this.#at;
   }
@@ -215,7 +213,6 @@ export class ProtoReader {
   }
 }
 
-/** A field to write. */
 export type ProtoField = readonly [field: number, value: number | boolean | string | Uint8Array];
 
 /**

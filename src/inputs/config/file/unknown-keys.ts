@@ -26,7 +26,6 @@ const OTHER_NAMES: ReadonlyMap<string, string> = new Map([
   ['keys', 'keyFiles'],
 ]);
 
-/** Returns a suggestion for the unknown key, which is the last element of `path`. */
 export function unknownKeyAdvice(path: Path): string {
   const parent = path.slice(0, -1);
   const key = String(path.at(-1)).slice(0, KEY_MAX_CHARACTERS);

@@ -29,7 +29,6 @@ export interface GossipKeys extends Pick<WatchedFiles<unknown>, 'problem' | 'che
   confirm(position: number): { readonly keyring: Keyring; readonly key: number } | undefined;
   /** Records that the app encrypts with a key that the fence does not have. */
   forgetAppKey(): void;
-  /** Starts watching the files. */
   start(clock: Clock, onChange: () => void): void;
 }
 

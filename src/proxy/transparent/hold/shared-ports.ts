@@ -19,7 +19,6 @@ export const STALLED_CHECKS = 3;
  */
 export const YIELD_MS = 30_000;
 
-/** One fence's proxy port. */
 export interface ProxyPort {
   /** Whether another gateway has it open too. */
   isShared(): boolean;

@@ -25,7 +25,6 @@ export const PROBE_SOURCE_PORT = 1;
  */
 export const QUESTION = { isTaken: 'rf:taken', isFree: 'rf:free?', hasExited: 'rf:exit?' } as const;
 
-/** The interval between probes. */
 export const PROBE_EVERY_MS = 5_000;
 /**
  * How long the port counts as intercepted after another program has intercepted real gossip. That program's rule may

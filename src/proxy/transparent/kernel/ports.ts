@@ -2,7 +2,6 @@
 import { portSet } from '../hold/rule-parts.ts';
 
 export interface Ports {
-  /** The gossip port. */
   readonly port: number;
   /** Other ports that peers gossip on. The rules intercept outbound TCP and UDP to these ports. */
   readonly peerPorts: readonly number[];

@@ -42,7 +42,6 @@ import { PORT_WATCH_SETS, portWatchChains } from './port-watch-rules.ts';
 import { allGossipPorts, counterOf } from './ports.ts';
 import { type PortsWithRing, ringPortComments } from './ring-ports.ts';
 
-/** The settings of one fence that the rules depend on. */
 export interface FencePorts extends PortsWithRing {
   /** The fence's name. It is written into the rules, to distinguish them from the rules of another installation. */
   readonly fence: string;

@@ -77,7 +77,6 @@ export class RawSocket implements StreamSocket, Watched, Deferred {
   #moving: { readonly to: RawSocket; onMoved(bytes: number): void } | undefined;
   /** The error that prevents further writes. */
   #fault: Error | undefined;
-  /** The error that caused the socket to be destroyed. */
   #error: Error | undefined;
 
   /**
@@ -458,7 +457,6 @@ export class RawSocket implements StreamSocket, Watched, Deferred {
   }
 }
 
-/** The maximum size of one read. */
 const READ_BYTES = 64 * 1024;
 
 /**

@@ -134,7 +134,6 @@ const IN_WORDS = SOCKADDR_IN_BYTES / 4;
 const FLOW_WORD = 1;
 const FAMILY_MASK = 0xffff;
 
-/** An address and port. */
 export class SocketAddress {
   /** The sockaddr, with the IPv6 flow info cleared. */
   readonly words: Int32Array;

@@ -125,7 +125,6 @@ const OVER_MTU_REPEAT_MS = 1_000;
 const OVER_MTU_PEERS_MAX = 4_096;
 
 interface PacketPathOptions {
-  /** The app's gossip port. */
   readonly port: number;
   readonly proxyPort: number;
   readonly received: ReceiveBatch;

@@ -32,7 +32,6 @@ import { tablesOf } from './tables.ts';
 export const ROWS_MAX = { ring: 2_000, all: 10_000 } as const;
 
 export interface OverviewOptions {
-  /** Where the admin API listens. */
   readonly admin: Endpoint;
   readonly takesToken: boolean;
   readonly story?: Story | undefined;

@@ -37,7 +37,6 @@ const ACCEPT_WITHOUT_ALLOWLIST = "Rejects gossip that has another cluster's labe
 
 /** The facts about the process that determine the flags of a suggested command. */
 export interface CommandTarget {
-  /** Where the admin API listens. */
   readonly admin: Endpoint;
   readonly isGateway: boolean;
   /** Whether the process has a write token, which `--fleet` needs. */

@@ -64,7 +64,6 @@ function inSeatOrder(rows: readonly MemberRow[]): MemberRow[] {
     .map(({ member }) => member);
 }
 
-/** The legend for the symbols that appear in the drawing. */
 function Legend({ ring, members }: { readonly ring: RingOverview; readonly members: readonly MemberRow[] }): VNode {
   const total = (fits: (member: MemberRow) => boolean) => members.filter(fits).length;
   const clusters = ring.outsideClusters.total;
