@@ -5,12 +5,13 @@ import { asSentence, sentences } from '../src/report/findings/words.ts';
 import { withSection } from './generated-section.ts';
 
 export function withPlatforms(page: string): string {
-  const head = ['| platform | works | evidence | notes | source |', '|---|---|---|---|---|'];
+  const head = ['| platform | works | evidence | notes |', '|---|---|---|---|'];
   return withSection(page, 'src/commands/check/platforms.ts', [...head, ...PLATFORMS.map(rowOf)].join('\n'));
 }
 
+/** For a platform that cannot work, the row gives only the reason. */
 function rowOf(platform: Platform): string {
-  const { name, works, evidence = 'none', notes = '', source = '' } = platform;
+  const { name, works, evidence = 'none', notes = '' } = platform;
   const reason = platform.works !== 'yes' && asSentence(platform.because);
-  return `| ${[`**${name}**`, works, evidence, sentences(reason, notes), source].join(' | ')} |`;
+  return `| ${[`**${name}**`, works, evidence, sentences(reason, works !== 'no' && notes)].join(' | ')} |`;
 }

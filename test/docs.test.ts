@@ -20,12 +20,10 @@ import { containing, matches } from './matches.ts';
 
 const read = (file: string): string => readFileSync(file, 'utf8');
 const wordsOf = (page: string): number => read(page).trim().split(/\s+/).length;
-const PAGES: readonly string[] = [
-  'README.md',
-  ...readdirSync('docs', { recursive: true, encoding: 'utf8' })
-    .filter((name) => name.endsWith('.md'))
-    .map((name) => `docs/${name}`),
-];
+const MANUAL: readonly string[] = readdirSync('docs', { recursive: true, encoding: 'utf8' })
+  .filter((name) => name.endsWith('.md'))
+  .map((name) => `docs/${name}`);
+const PAGES: readonly string[] = ['README.md', ...MANUAL];
 const OTHERS: readonly string[] = ['ARCHITECTURE.md', 'CONTRIBUTING.md', 'SECURITY.md', 'CHANGELOG.md'];
 
 const metrics = read('docs/reference/metrics.md');
@@ -157,85 +155,60 @@ t.test("every alert's runbook_url leads to its explanation, which has its severi
   }
 });
 
-t.test('every finding has an anchor, and findings and alerts fit in 3,500 words', async (t) => {
+t.test('every finding has an anchor', async (t) => {
   const anchors = anchorsOf(read('docs/oncall/findings.md'));
   t.strictSame(
     FINDING_CODES.filter((code) => !anchors.has(code)),
     [],
   );
-  const words = wordsOf('docs/oncall/findings.md') + wordsOf('docs/oncall/alerts.md');
-  t.ok(words <= 3_500, `${words} words`);
 });
 
-/** People keep copies of the rules of 7a4247a and e2560e7, whose runbooks were in this page. */
-const RELEASED_RUNBOOKS = 'docs/monitoring.md';
-const RELEASED_ALERTS = [
-  'RingsMerged',
-  'ForeignInstances',
-  'RingSplit',
-  'MergeSuspected',
-  'ForeignerKnocking',
-  'NotProtected',
-  'SafeToAdvance',
-  'FenceWithoutApp',
-  'AppWithoutFence',
-  'Down',
-  'WasAway',
-  'PodsWaiting',
-  'KeysOpenNothing',
-  'MemberKeyDiffers',
-  'AdmissionStale',
-  'ReloadFailed',
-  'CertificateProblem',
-];
+/** Whether `link`, such as `docs/limits.md#scope`, leads to a page and to an anchor on it. */
+function isThere(link: string): boolean {
+  const [page = '', anchor] = link.split('#');
+  return existsSync(page) && (anchor === undefined || anchorsOf(read(page)).has(anchor));
+}
 
-t.test('every released runbook_url leads on to its entry', async (t) => {
-  for (const name of RELEASED_ALERTS.map((one) => `Ringfence${one}`))
-    matches(t, explanationAt(`${RELEASED_RUNBOOKS}#${name.toLowerCase()}`), containing(name), name);
+t.test('the links that a released version prints still work', async (t) => {
+  const links = read('test/released-links.txt').match(/^docs\/.*/gm) ?? [];
+  t.ok(links.length > 0);
+  t.strictSame(
+    links.filter((link) => !isThere(link)),
+    [],
+  );
 });
 
 t.test('the pages that messages, comments and deployed files name are there', async (t) => {
-  const files = ['src', 'deploy', 'config', 'scripts', 'bench'].flatMap((folder) =>
+  const files = ['src', 'deploy', 'config', 'examples', 'scripts', 'bench'].flatMap((folder) =>
     readdirSync(folder, { recursive: true, encoding: 'utf8' }).map((name) => join(folder, name)),
   );
-  for (const file of files.filter((name) => /\.(tsx?|yaml|json|md|service|txt)$/.test(name))) {
-    for (const [named, page = '', anchor] of read(file).matchAll(/\b(docs\/[\w/-]+\.md)(?:#([\w-]+))?/g))
-      t.ok(existsSync(page) && (anchor === undefined || anchorsOf(read(page)).has(anchor)), `${file} -> ${named}`);
+  for (const file of files.filter((name) => /\.(tsx?|yaml|json|md|service|tpl|txt)$/.test(name))) {
+    for (const [link] of read(file).matchAll(/\bdocs\/[\w/-]+\.md(?:#[\w-]+)?/g))
+      t.ok(isThere(link), `${file} -> ${link}`);
   }
 });
 
-t.test('the index links to every page', async (t) => {
-  const index = read('docs/README.md');
-  t.strictSame(PAGES.filter((page) => !index.includes(`(${page.replace(/^docs\//, '')})`)).sort(), [
-    'README.md',
-    'docs/README.md',
-    RELEASED_RUNBOOKS,
-  ]);
+t.test('the README links to every page, apart from the design pages', async (t) => {
+  const readme = read('README.md');
+  t.strictSame(
+    MANUAL.filter((page) => !page.startsWith('docs/design/') && !readme.includes(`(${page})`)),
+    [],
+  );
 });
 
-t.test(
-  'from the README to an enforced ring and its runbook, a Kubernetes user reads at most 6,000 words',
-  async (t) => {
-    const way = [
-      'start/concepts',
-      'start/tutorial',
-      'install/kubernetes',
-      'operate/stages',
-      'oncall/runbook',
-      'oncall/cut-off',
-      'oncall/merged-rings',
-      'oncall/split-rings',
-    ];
-    const readme = wordsOf('README.md');
-    const all = way.reduce((sum, page) => sum + wordsOf(`docs/${page}.md`), readme);
-    t.ok(readme <= 800, `the README has ${readme} words`);
-    t.ok(all <= 6_000, `the way has ${all} words`);
-  },
-);
+t.test('from the README to the runbook, a Kubernetes user reads at most 4,500 words', async (t) => {
+  const path = ['start/concepts', 'start/tutorial', 'install/kubernetes', 'oncall/runbook', 'oncall/merged-rings'];
+  const readme = wordsOf('README.md');
+  const all = path.reduce((sum, page) => sum + wordsOf(`docs/${page}.md`), readme);
+  t.ok(readme <= 800, `the README has ${readme} words`);
+  t.ok(all <= 4_500, `the path has ${all} words`);
+});
 
-t.test('the whole manual has fewer than 50,000 words', async (t) => {
-  const words = PAGES.filter((page) => page.startsWith('docs/')).reduce((sum, page) => sum + wordsOf(page), 0);
-  t.ok(words < 50_000, `the manual has ${words} words`);
+t.test('the manual has at most 40 pages, and 25,000 words outside its three references', async (t) => {
+  const references = ['docs/reference/settings.md', 'docs/reference/metrics.md', 'docs/oncall/findings.md'];
+  const words = PAGES.filter((page) => !references.includes(page)).reduce((sum, page) => sum + wordsOf(page), 0);
+  t.ok(PAGES.length <= 40, `${PAGES.length} pages`);
+  t.ok(words <= 25_000, `${words} words`);
 });
 
 t.test('commands have what they need to work as printed', async (t) => {

@@ -1,4 +1,4 @@
-# Two Alertmanagers, each behind a fence. docs/install/compose.md has the steps. This file has not been tested with Docker itself.
+# Two Alertmanagers, each behind a fence. docs/install/containers.md has the steps. This file has not been tested with Docker itself.
 name: alerts
 
 x-container: &container

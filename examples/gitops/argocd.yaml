@@ -1,4 +1,4 @@
-# Installs Ringfence with Argo CD. See docs/install/gitops.md.
+# Installs Ringfence with Argo CD. See docs/reference/chart.md#other-installers.
 apiVersion: argoproj.io/v1alpha1
 kind: Application
 metadata:

@@ -1,4 +1,4 @@
-# Installs Ringfence with Flux. See docs/install/gitops.md.
+# Installs Ringfence with Flux. See docs/reference/chart.md#other-installers.
 apiVersion: v1
 kind: Namespace
 metadata:

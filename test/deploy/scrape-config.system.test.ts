@@ -8,7 +8,7 @@ import { including, matches } from '../matches.ts';
 import { promtool } from './promtool.ts';
 
 const skip = requireTools(['promtool']);
-const [example = ''] = /^ +rule_files:[^`]+/m.exec(readFileSync('docs/operate/monitoring.md', 'utf8')) ?? [];
+const [example = ''] = /^ +rule_files:[^`]+/m.exec(readFileSync('docs/oncall/alerts.md', 'utf8')) ?? [];
 
 t.test('promtool accepts it', { skip }, async (t) => {
   const alerts = readFileSync('deploy/alerts-short.yaml', 'utf8');

@@ -87,7 +87,7 @@ t.test('the package', { skip: requireTools(['git']) }, async (t) => {
   });
 
   t.test("the manual's first command installs it into the user's home", async (t) => {
-    const [command = ''] = /^npm install -g .*/m.exec(readFileSync('docs/install/package.md', 'utf8')) ?? [];
+    const [command = ''] = /^npm install -g .*/m.exec(readFileSync('docs/reference/commands.md', 'utf8')) ?? [];
     // With another HOME, npm would lose its cache and its registry settings.
     run(checkout, 'sh', '-c', command.replace('~', `'${top}'`));
     matches(t, run(top, join(top, '.local/bin/ringfence'), 'version'), /^ringfence \d/);

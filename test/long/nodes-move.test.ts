@@ -1,4 +1,4 @@
-/** The steps of docs/operate/move-to-another-chart.md, for a ring at `enforce` with the default timers. */
+/** The move to another chart in docs/operate/admission.md, for a ring at `enforce` with the default timers. */
 import t from 'tap';
 import { PATIENCE_MS, problemsAfterWaiting, startCluster } from '../kubernetes/rig/nodes/cluster.ts';
 import * as gateways from '../kubernetes/rig/nodes/gateways.ts';

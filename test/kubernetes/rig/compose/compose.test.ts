@@ -1,4 +1,4 @@
-/** The example of docs/install/compose.md, with the real image and real Alertmanagers, but without a Docker engine. */
+/** The example of docs/install/containers.md, with the real image and real Alertmanagers, but without a Docker engine. */
 import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import t, { type Test } from 'tap';
