@@ -68,6 +68,8 @@ export interface PeerTable {
   recall(address: Uint8Array, nowMs: number): Memory;
   /** Returns when the address last sent our label, or 0 if never. */
   ownLabelMs(address: Uint8Array): number;
+  /** Returns when the address last sent our label, or an unlabelled frame while it was allowed. 0 if never. */
+  heardMs(address: Uint8Array): number;
   /** Records the label of a frame that cannot be spoofed. */
   learn(address: Uint8Array, evidence: SentLabel, nowMs: number): void;
   /**
@@ -123,6 +125,10 @@ export function createPeerTable(buffer: ArrayBufferLike, options: PeerTableOptio
     ownLabelMs(address) {
       const slot = records.find(new RecordRef(address, 0));
       return slot < 0 ? 0 : records.time(slot, FIELD.own);
+    },
+    heardMs(address) {
+      const slot = records.find(new RecordRef(address, 0));
+      return slot < 0 ? 0 : Math.max(records.time(slot, FIELD.own), records.time(slot, FIELD.unlabelled));
     },
     learn: (address, evidence, nowMs) => handle(address, 0).learn(evidence, nowMs),
     restore(address, ownMs, nowMs) {

@@ -76,6 +76,16 @@ t.test('what an earlier run saw is as old as it is, and takes nothing from what 
   t.strictSame(taken.recall(PEER, NOW), { proven: false, foreign: true, ambiguous: false });
 });
 
+t.test('a peer is heard with our label or without one, but not with a foreign one', async (t) => {
+  const table = fresh();
+  t.equal(table.heardMs(PEER), 0);
+  table.learn(PEER, 'own', NOW);
+  t.equal(table.heardMs(PEER), NOW);
+  table.unlabelled(PEER, NOW + 1_000);
+  table.learn(PEER, 'foreign', NOW + 2_000);
+  t.equal(table.heardMs(PEER), NOW + 1_000);
+});
+
 t.test('unlabelled evidence proves nothing and takes nothing away', async (t) => {
   t.strictSame(after(['none', 0]).recall(PEER, NOW), { proven: false, foreign: false, ambiguous: false });
   t.equal(after(['own', 0], ['none', 5]).recall(PEER, NOW + 5).proven, true);

@@ -34,13 +34,13 @@ export function provesMembership({ policy }: FenceRules, { whenDown }: Pick<Hold
 
 export class ProofSchedule {
   readonly #send: (kind: ProofKind, pod: PeerPod) => void;
-  readonly #peers: Pick<PeerTable, 'ownLabelMs'>;
+  readonly #peers: Pick<PeerTable, 'heardMs'>;
   #entries: readonly Entry[] = [];
   #dueMs = Number.POSITIVE_INFINITY;
   /** A pod needs a release from only one fence. So the fences of a large ring start at different pods. */
   #nextRelease = Math.floor(Math.random() * 2 ** 16);
 
-  constructor(send: (kind: ProofKind, pod: PeerPod) => void, peers: Pick<PeerTable, 'ownLabelMs'>) {
+  constructor(send: (kind: ProofKind, pod: PeerPod) => void, peers: Pick<PeerTable, 'heardMs'>) {
     this.#send = send;
     this.#peers = peers;
   }
@@ -83,13 +83,14 @@ export class ProofSchedule {
   }
 
   /**
-   * A pod that has sent our cluster label needed no proof at that time: either its fence was running, or its kernel
-   * fallback knew this member. So the interval counts from then. The first repeats are sent regardless.
+   * A pod that has sent gossip here needed no proof at that time: either its fence was running, or its kernel fallback
+   * knew this member, because it sends only to members. So the interval counts from then. The first repeats are sent
+   * regardless.
    */
   #postponeAfterContact(entry: Entry): void {
     const address = parseAddress(entry.pod.address);
     if (address === undefined || entry.intervalMs < REPEAT_MS) return;
-    entry.dueMs = Math.max(entry.dueMs, this.#peers.ownLabelMs(address) + entry.intervalMs);
+    entry.dueMs = Math.max(entry.dueMs, this.#peers.heardMs(address) + entry.intervalMs);
   }
 
   /** Sends a release to all pods, or in a large ring to the next ones in turn. */

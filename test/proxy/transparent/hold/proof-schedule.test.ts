@@ -11,11 +11,11 @@ import {
 const podAt = (address: string, podUid = address): PeerPod => ({ ring: 'red', podUid, address, port: 7946 });
 const manyPods = (count: number) => Array.from({ length: count }, (_, i) => podAt(`${i}`));
 
-function setUp(pods: readonly PeerPod[], ownLabelMs = (_nowMs: number) => 0) {
+function setUp(pods: readonly PeerPod[], heardMs = (_nowMs: number) => 0) {
   const sent: { kind: string; podUid: string; atMs: number }[] = [];
   let nowMs = 0;
   const schedule = new ProofSchedule((kind, { podUid }) => sent.push({ kind, podUid, atMs: nowMs }), {
-    ownLabelMs: () => ownLabelMs(nowMs),
+    heardMs: () => heardMs(nowMs),
   });
   schedule.setPods(pods);
   /** Returns what was sent since the last call. */
