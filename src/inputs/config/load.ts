@@ -3,9 +3,10 @@
  * rules.ts. Each problem is reported as one line.
  */
 import { readFileSync, statSync } from 'node:fs';
+import { decodeTextFile } from '../../core/protocol/codec/text-file.ts';
 import { checkValues } from './file/check.ts';
 import { firstLine } from './file/syntax-errors.ts';
-import { decodeConfig, withPlainSpaces } from './file/text.ts';
+import { withPlainSpaces } from './file/text.ts';
 import { findValueNotes } from './file/value-notes.ts';
 import { type Env, expandVariables } from './file/variables.ts';
 import { readYaml, type YamlFile } from './file/yaml.ts';
@@ -47,7 +48,7 @@ export function readConfigText(file: string): string {
     if (!stat.isFile() && !stat.isDirectory()) throw new Error('it is not a regular file');
     const { size } = stat;
     if (size > CONFIG_MAX_BYTES) throw new Error(`it has ${size} bytes, and the limit is ${CONFIG_MAX_BYTES}`);
-    return decodeConfig(readFileSync(file));
+    return decodeTextFile(readFileSync(file));
   } catch (error) {
     throw new ConfigError([`${file}: cannot be read: ${readError(error)}`], { cause: error });
   }
@@ -58,12 +59,16 @@ export function parseConfig(text: string, file: string, env: Env): Config {
   try {
     return parseExactly(text, file, env);
   } catch (error) {
+    if (text.includes('\0')) throw new ConfigError([`${file}: ${HAS_NULS}`], { cause: error });
     // Normalise spaces only after parsing has failed, so that the values of a valid file never change.
     const plain = withPlainSpaces(text);
     if (plain === text) throw error;
     return parseExactly(plain, file, env);
   }
 }
+
+const HAS_NULS =
+  'the file has NUL bytes, so it is binary, UTF-32, or UTF-16 without a byte order mark: save it as UTF-8';
 
 const MANIFEST =
   "this is a Kubernetes manifest: pass the configuration itself, which is the text under the ConfigMap's data";

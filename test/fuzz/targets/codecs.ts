@@ -71,7 +71,7 @@ const CHECKS = {
     const text = decodeText(bytes);
     assertSameBytes(encodeText(text), bytes, 'read and written');
     assertPrintable(escapeBytes(bytes) + escapeText(text));
-    ok((decodeTextFile(bytes)?.text.length ?? 0) <= bytes.length, 'a file has no more characters than bytes');
+    ok(decodeTextFile(bytes).length <= bytes.length, 'a file has no more characters than bytes');
     const address = parseAddress(text);
     if (address !== undefined) deepStrictEqual(parseAddress(formatAddress(address)), address);
   },

@@ -237,7 +237,7 @@ for (const example of ['quickstart', 'sidecar']) {
     const files = {
       notepad: `\ufeff${text.replaceAll('\n', '\r\n')}`,
       powershell: Buffer.from(`\ufeff${text.replaceAll('\n', '\r\n')}`, 'utf16le'),
-      bigEndian: Buffer.from(text, 'utf16le').swap16(),
+      bigEndian: Buffer.from(`\ufeff${text}`, 'utf16le').swap16(),
       codePage: Buffer.from(`# Zürich\n${text}`, 'latin1'),
       carriageReturns: text.replaceAll('\n', '\r'),
       dos: `${text}\x1a`,
@@ -248,6 +248,16 @@ for (const example of ['quickstart', 'sidecar']) {
     for (const name of Object.keys(files)) t.strictSame(loadConfig(join(dir, name), ENV).file, read(text).file, name);
   });
 }
+
+t.test('UTF-32, and UTF-16 without a byte order mark, are refused with the cause', async (t) => {
+  const files = {
+    utf16: Buffer.from(fence(''), 'utf16le'),
+    utf32: Buffer.from(Uint32Array.from(`\ufeff${fence('')}`, (character) => character.charCodeAt(0)).buffer),
+  };
+  const dir = t.testdir(files);
+  for (const name of Object.keys(files))
+    t.throws(() => loadConfig(join(dir, name), {}), /the file has NUL bytes.*save it as UTF-8$/, name);
+});
 
 t.test('the code page of a label is not guessed', async (t) => {
   const dir = t.testdir({ file: Buffer.from(fence('', 'zürich'), 'latin1') });

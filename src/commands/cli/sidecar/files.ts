@@ -1,6 +1,6 @@
 /** Reads the input of `ringfence inject`, and writes the output in the same text encoding as the input. */
 import { createReadStream } from 'node:fs';
-import { decodeTextFile, type TextEncoding } from '../../../core/protocol/codec/text-file.ts';
+import { decodeTextFile, encodingOf, type TextEncoding } from '../../../core/protocol/codec/text-file.ts';
 import { readError } from '../../../inputs/config/load.ts';
 import { ManifestError } from '../../../modes/sidecar/manifests/documents.ts';
 import type { ManifestFile } from '../../../modes/sidecar/manifests/manifests.ts';
@@ -9,7 +9,7 @@ import type { ManifestFile } from '../../../modes/sidecar/manifests/manifests.ts
 export const INPUT_MAX_MIB = 32;
 
 /** The encodings that Kubernetes reads. */
-const ENCODERS: Partial<Record<TextEncoding, (text: string) => Buffer>> = {
+const ENCODERS: Record<TextEncoding, (text: string) => Buffer> = {
   'utf-8': (text) => Buffer.from(text),
   'utf-16le': (text) => Buffer.from(text, 'utf16le'),
   'utf-16be': (text) => Buffer.from(text, 'utf16le').swap16(),
@@ -43,13 +43,16 @@ export async function readInputs(files: readonly string[]): Promise<Input[]> {
 }
 
 function decode(name: string, bytes: Buffer): Input {
-  const file = decodeTextFile(bytes);
-  if (file === null)
-    throw new ManifestError(`${name}: is not text; if it is a packed chart, render it with helm template`);
-  const encode = ENCODERS[file.encoding];
-  if (encode === undefined) throw new ManifestError(`${name}: is neither UTF-8 nor UTF-16: save it as UTF-8`);
-  const mark = bytes.subarray(0, bytes.length - encode(file.text).length);
-  return { name, text: file.text, encode: (text) => Buffer.concat([mark, encode(text)]) };
+  const text = decodeTextFile(bytes);
+  const encodeText = ENCODERS[encodingOf(bytes)];
+  const mark = bytes.subarray(0, bytes.length - encodeText(text).length);
+  const encode = (output: string) => Buffer.concat([mark, encodeText(output)]);
+  // Invalid bytes would not survive in the output.
+  if (text.includes('\0') || !encode(text).equals(bytes))
+    throw new ManifestError(
+      `${name}: is not UTF-8 text: save it as UTF-8, or if it is a packed chart, render it with helm template`,
+    );
+  return { name, text, encode };
 }
 
 /** Encodes `text` in the same encoding as the input file. Uses UTF-8 if there are several input files. */

@@ -34,7 +34,7 @@ const FORMS: readonly (readonly [CaptureReason, readonly RegExp[]])[] = [
 ];
 
 /** These failures do not name a specific defect. They only say that no packet was found in the text. */
-const VAGUE: ReadonlySet<CaptureReason> = new Set(['no_hex', 'hex_unknown', 'hex_length', 'base64']);
+const VAGUE: ReadonlySet<CaptureReason> = new Set(['no_hex', 'hex_unknown', 'hex_length', 'base64', 'not_utf8']);
 
 /**
  * Improves the error for a text file that contains no packets. `sample` is the start of the file. If it is an app's log

@@ -38,7 +38,7 @@ export type CaptureReason = keyof typeof CAPTURE_SENTENCES;
 export const CAPTURE_SENTENCES = {
   empty: 'it is empty',
   not_a_capture:
-    'neither pcap, pcapng nor hex text: take a capture with tcpdump -w FILE, or pipe one raw packet in with xxd',
+    'neither pcap, pcapng nor hex text: take a capture with tcpdump -w FILE, or pipe one raw packet in with xxd. Save hex text as UTF-8',
   zip: 'a zip archive: unpack it, or pipe it in with unzip -p',
   zstd: 'compressed with zstd: unpack it, or pipe it in with zstd -dc',
   xz: 'compressed with xz: unpack it, or pipe it in with xz -dc',
@@ -66,6 +66,7 @@ export const CAPTURE_SENTENCES = {
   summaries_only:
     "packet summaries that do not include the packets' bytes: run tcpdump or tshark with -w FILE, or with -x",
   base64: 'base64, not hex: if it is a capture, decode it with base64 -d. If it is one packet, use base64 -d | xxd',
+  not_utf8: 'neither a capture nor UTF-8 text: take a capture with tcpdump -w FILE, or save hex text as UTF-8',
   hex_line: 'hex with other characters among its digits: copy the line again',
   hex_odd: 'a packet with an odd number of hex digits: copy it again',
   hex_offset: 'a hex dump row whose offset does not continue from the previous row: copy the whole dump of each packet',

@@ -1,9 +1,10 @@
 /** Reads a capture in chunks of any size. Its first bytes determine the format. */
 
+import { encodingOf } from '../../../core/protocol/codec/text-file.ts';
 import { explainAppOutput, SAMPLE_BYTES } from './app-output.ts';
 import { ChunkQueue } from './bytes.ts';
 import type { CaptureFailure, CaptureReason, FormatReader, OnFrame, SkippedBlock } from './format.ts';
-import { encodingOf } from './hex/lines.ts';
+import { startsLikeText } from './hex/lines.ts';
 import { HexReader } from './hex/reader.ts';
 import { createPcapngReader, createPcapReader, isPcap, isPcapng } from './pcap.ts';
 
@@ -66,16 +67,15 @@ export function createCaptureReader(onFrame: OnFrame): CaptureReader {
   const detectFormat = (start: Uint8Array): void => {
     const magic = Buffer.from(start).toString('hex');
     const refused = REFUSED.find(([form]) => form.test(magic))?.[1];
-    const encoding = encodingOf(start);
     if (isPcap(start)) {
       format = 'pcap';
       reader = createPcapReader(queue, onFrame);
     } else if (isPcapng(start)) {
       format = 'pcapng';
       reader = createPcapngReader(queue, onFrame);
-    } else if (refused === undefined && encoding !== undefined) {
+    } else if (refused === undefined && startsLikeText(start)) {
       format = 'hex';
-      reader = new HexReader(queue, encoding, (frame) => {
+      reader = new HexReader(queue, encodingOf(start), (frame) => {
         sample = undefined;
         onFrame(frame);
       });

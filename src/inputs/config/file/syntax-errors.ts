@@ -20,7 +20,6 @@ const LINE_MAX_CHARACTERS = 500;
  * message, `$1` stands for the pattern's capture group.
  */
 const BY_LINE: readonly (readonly [RegExp, string])[] = [
-  [/\0/, 'the file has NUL bytes, so it is binary or mixes encodings: save it as UTF-8'],
   [/\ufffd/, NOT_UTF8],
   [/\{\{|\{%|<%/, UNRENDERED],
   [/^(?:<{7}|={7}|>{7})/, 'this is a merge conflict marker: resolve the conflict'],

@@ -1,15 +1,4 @@
-/** Decodes a configuration file, and normalises characters that editors or copy and paste introduce. */
-import { decodeTextFile } from '../../../core/protocol/codec/text-file.ts';
-
-/**
- * Decodes a configuration file without guessing a legacy code page. Existing Ringfence releases decode bytes that are
- * invalid in UTF-8 as U+FFFD. That must not change, because all releases must derive the same cluster label from the
- * same file.
- */
-export function decodeConfig(content: Buffer): string {
-  const file = decodeTextFile(content);
-  return file === null || file.encoding === 'windows-1252' ? content.toString('utf8') : file.text;
-}
+/** Normalises characters that editors or copy and paste introduce into a configuration file. */
 
 /**
  * Matches one of three things: text that must stay unchanged (group 1: quoted text or a cluster label), a Unicode space

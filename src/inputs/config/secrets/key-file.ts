@@ -36,9 +36,10 @@ export function parseKeyFile(content: Uint8Array): readonly KeyReadings[] | stri
     );
     if (raw.length > 0) return [raw];
   }
-  const text = decodeTextFile(content)?.text;
-  if (text === undefined || CONTROL.test(text))
-    return `it is not text, and a raw key has 16, 24 or 32 bytes, not ${content.length}`;
+  const text = decodeTextFile(content);
+  const withoutComments = text.replace(/#.*/g, '');
+  if (CONTROL.test(text) || withoutComments.includes('\ufffd'))
+    return `it is not UTF-8 text, and a raw key has 16, 24 or 32 bytes, not ${content.length}`;
   const keys = parseText(text);
   // A file normally has one key per line, but xxd and od split a key across two lines. So also try to read the whole
   // file as one key.

@@ -46,8 +46,9 @@ const SAVED: Readonly<Record<string, (text: string) => string | Buffer>> = {
   'with CR LF and a byte-order mark': (text) => `\ufeff${text.replaceAll('\n', '\r\n')}`,
   'with CR, and none at the end': (text) => text.trimEnd().replaceAll('\n', '\r'),
   'as UTF-16': (text) => Buffer.from(`\ufeff${text}数据包一\n`.replaceAll('\n', '\r\n'), 'utf16le'),
-  'as big-endian UTF-16 without a mark': (text) => Buffer.from(text, 'utf16le').swap16(),
-  'in a legacy code page': (text) => Buffer.from(`Für Zoë:\n${text.replaceAll(' ', '\xa0')}`, 'latin1'),
+  'as big-endian UTF-16': (text) => Buffer.from(`\ufeff${text}`, 'utf16le').swap16(),
+  'in a legacy code page': (text) => Buffer.from(`Für Zoë:\n${text}`, 'latin1'),
+  'with no-break spaces': (text) => text.replaceAll(' ', '\xa0'),
   'in a quoted reply': (text) => `\`\`\`\n${text}\`\`\``.replace(/^/gm, '> '),
   'with blank lines': (text) => text.replaceAll('\n', '\n\n'),
   'with a NUL': (text) => `a log\0\n${text}`,
@@ -147,6 +148,8 @@ t.test('what is no packet is named for what it is', async (t) => {
     [`commit 0803${noise(1).slice(0, 36)}`, 'no_hex at byte 0'],
     [`  "frame_raw": [\n  "${FRAME}",`, 'hex_of_fields at line 1'],
     ['SQLite format 3\0\x10\0', 'not_a_capture at byte 0'],
+    [Buffer.from(HEX, 'utf16le'), 'not_a_capture at byte 0'],
+    [Buffer.from(dump('xxd packet').replaceAll(' ', '\xa0'), 'latin1'), 'not_utf8 at byte 0'],
     ['PK\x03\x04', 'zip at byte 0'],
     [Buffer.from(`\ufeff${file.toString('latin1')}`, 'utf16le'), 'pcap_as_text at byte 0'],
     [noise(1), 'hex_unknown at line 1'],
@@ -196,7 +199,7 @@ t.test('property: packets come out as they went in, at any width and in any chun
         (list, width, cuts) => {
           const text = list.map((digits) => wrapped(digits, width)).join('\r\n');
           return (
-            readAll(chunked(Buffer.from(text, 'utf16le'), cuts))
+            readAll(chunked(Buffer.from(`\ufeff${text}`, 'utf16le'), cuts))
               .frames.map(({ bytes }) => hex(bytes))
               .join() === list.join()
           );

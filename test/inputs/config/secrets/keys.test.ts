@@ -237,7 +237,17 @@ t.test('what is no key file is refused with a reason that holds nothing of it', 
     ['a certificate', `-----BEGIN CERTIFICATE-----\n${good}`, /^it is a PEM file/],
     ['broken JSON', `["${good}"`, /^it starts like a JSON array but is not valid JSON$/],
     ['an array of something else', `["${good}", 5]`, /^key 2 of the array is not base64 or hex/],
-    ['raw bytes of a wrong length', keyOf(17, 0), /^it is not text, and a raw key has 16, 24 or 32 bytes, not 17$/],
+    [
+      'raw bytes of a wrong length',
+      keyOf(17, 0),
+      /^it is not UTF-8 text, and a raw key has 16, 24 or 32 bytes, not 17$/,
+    ],
+    ['UTF-16 without a byte order mark', Buffer.from(base64Of(A), 'utf16le'), /^it is not UTF-8 text/],
+    [
+      'a legacy code page, with 16 bytes once decoded',
+      Buffer.from('Schlüssel-1234', 'latin1'),
+      /^it is not UTF-8 text/,
+    ],
   ];
   for (const [name, content, why] of cases) {
     const bytes = typeof content === 'string' ? Buffer.from(content) : content;
@@ -299,6 +309,6 @@ t.test('without files there are no keys', async (t) => {
 t.test('a key file is read as raw bytes only if it is not text', async (t) => {
   const highBytes = new Uint8Array(16).fill(0xff);
   t.strictSame(parseKeyFile(highBytes), [[highBytes]]);
-  matches(t, parseKeyFile(Buffer.alloc(17, 1)), /it is not text/);
+  matches(t, parseKeyFile(Buffer.alloc(17, 1)), /it is not UTF-8 text/);
   t.type(parseKeyFile(Buffer.from('z'.repeat(33))), 'string', 'base64 never has this length');
 });

@@ -26,14 +26,13 @@ export interface Line {
 const LF = 0x0a;
 const CR = 0x0d;
 
-/** Detects a file's encoding from its first bytes. Returns undefined if it is not text. */
-export function encodingOf(start: Uint8Array): TextEncoding | undefined {
-  const file = decodeTextFile(start);
-  return file === null || /[^\P{Cc}\s]/u.test(file.text.replace('\x1b', '')) ? undefined : file.encoding;
+export function startsLikeText(start: Uint8Array): boolean {
+  return !/[^\P{Cc}\s]/u.test(decodeTextFile(start).replace('\x1b', ''));
 }
 
 export class Lines {
   readonly #queue: ChunkQueue;
+  readonly #decoder: InstanceType<typeof TextDecoder>;
   readonly #unitBytes: number;
   readonly #isBigEndian: boolean;
   #line = 1;
@@ -43,8 +42,9 @@ export class Lines {
 
   constructor(queue: ChunkQueue, encoding: TextEncoding) {
     this.#queue = queue;
-    this.#unitBytes = Number(/^utf-(\d+)/.exec(encoding)?.[1] ?? 8) / 8;
-    this.#isBigEndian = encoding.endsWith('be');
+    this.#decoder = new TextDecoder(encoding);
+    this.#unitBytes = encoding === 'utf-8' ? 1 : 2;
+    this.#isBigEndian = encoding === 'utf-16be';
   }
 
   /**
@@ -83,13 +83,9 @@ export class Lines {
   }
 
   #decode(bytes: Uint8Array, position: Position): Line | CaptureFailure {
-    const file = decodeTextFile(bytes);
-    if (file !== null) return { text: tidy(file.text), position };
-    // Decoding fails for a single UTF-16 line that has few ASCII characters. Such a line contains no hex anyway, so
-    // treat it as empty.
-    if (this.#unitBytes > 1) return { text: '', position };
+    const text = this.#decoder.decode(bytes);
+    if (!text.includes('\0')) return { text: tidy(text), position };
     if (isPcap(bytes)) return { reason: 'log_in_pcap', at: position.at };
-    const text = Buffer.from(bytes).toString('latin1');
     // A tar archive starts with a file name, so the archive may have been mistaken for text.
     if (text.includes('\0ustar')) return { reason: 'tar', at: position.at };
     // A log that was truncated while it was being written contains NULs.

@@ -32,6 +32,7 @@ const COLUMN_HEADS = /^\s+00 01 02 03 04 05 06 07 08 09 0A 0B 0C 0D 0E 0F$/;
 const OTHER_TEXT: readonly (readonly [RegExp, CaptureReason])[] = [
   [/\S > \S+: |\s\u2192\s|^Frame \d+: |^"?No\.\W+Time/, 'summaries_only'],
   [/^[A-Za-z0-9+/]{40,}={0,2}$/, 'base64'],
+  [/\ufffd/, 'not_utf8'],
 ];
 
 /** The packet whose lines are being read. */
