@@ -5,8 +5,8 @@
 import { readFileSync, statSync } from 'node:fs';
 import { decodeTextFile } from '../../core/protocol/codec/text-file.ts';
 import { checkValues } from './file/check.ts';
+import { findStrayCharacter } from './file/stray-characters.ts';
 import { firstLine } from './file/syntax-errors.ts';
-import { withPlainSpaces } from './file/text.ts';
 import { findValueNotes } from './file/value-notes.ts';
 import { type Env, expandVariables } from './file/variables.ts';
 import { readYaml, type YamlFile } from './file/yaml.ts';
@@ -57,23 +57,19 @@ export function readConfigText(file: string): string {
 /** Parses and validates `text` as the content of `file`. Throws a ConfigError. */
 export function parseConfig(text: string, file: string, env: Env): Config {
   try {
-    return parseExactly(text, file, env);
+    return parseAndCheck(text, file, env);
   } catch (error) {
-    if (text.includes('\0')) throw new ConfigError([`${file}: ${HAS_NULS}`], { cause: error });
-    // Normalise spaces only after parsing has failed, so that the values of a valid file never change.
-    const plain = withPlainSpaces(text);
-    if (plain === text) throw error;
-    return parseExactly(plain, file, env);
+    // Such a character causes misleading errors, so it is reported instead of them.
+    const stray = findStrayCharacter(text);
+    if (stray === undefined) throw error;
+    throw new ConfigError([`${file}:${stray.line}: ${stray.message}`], { cause: error });
   }
 }
-
-const HAS_NULS =
-  'the file has NUL bytes, so it is binary, UTF-32, or UTF-16 without a byte order mark: save it as UTF-8';
 
 const MANIFEST =
   "this is a Kubernetes manifest: pass the configuration itself, which is the text under the ConfigMap's data";
 
-function parseExactly(text: string, file: string, env: Env): Config {
+function parseAndCheck(text: string, file: string, env: Env): Config {
   const yaml = readYaml(text);
   if ('message' in yaml) throw new ConfigError([`${file}:${yaml.line}: YAML: ${yaml.message}`]);
   const complain = (problems: readonly Problem[]): never => {

@@ -78,11 +78,7 @@ t.test('a label out of a template keeps its bytes, and a warning has the one tha
     t.equal(found?.cluster, label);
     matches(t, found?.labelWarning, containing(`You probably meant "${meant}": ${step}.`));
     t.strictSame(warnings(fence('', written)), [`f:3: fences[0].cluster: ${found?.labelWarning}`]);
-    t.equal(
-      read(fence('transparent:\u00a0{ port: ${PORT} }', written)).fences[0]?.cluster,
-      label,
-      'also in a file that is tidied',
-    );
+    matches(t, refusal(fence('stage: strict', written)), containing('fences[0].stage'), 'it hides no other problem');
   }
   for (const label of [
     '${RELEASE}.${ZONE:-eu}',
@@ -162,7 +158,7 @@ t.test('spellings with one meaning are taken', async (t) => {
       ...['1Mi', '1_048_576', '"1.048576e+06"'].map((size) => `limits: { holdBytes: ${size} }`),
     ],
     ['shield: false', 'shield: "false"', 'shield: No', 'shield: off'],
-    ['stage: accept', 'stage: Accept', 'stage:\u00a0accept', '<<: { stage: accept }'],
+    ['stage: accept', 'stage: Accept', '<<: { stage: accept }'],
     ['encryption: { reseal: on, keyFiles: [/k] }', 'encryption: { reseal: true, keyFiles: /k }'],
     ['admit: { cidrs: [10.0.0.0/8, fd00::/8] }', 'admit: { cidrs: ${NETS} }'],
   ] as const) {
@@ -239,15 +235,25 @@ for (const example of ['quickstart', 'sidecar']) {
       powershell: Buffer.from(`\ufeff${text.replaceAll('\n', '\r\n')}`, 'utf16le'),
       bigEndian: Buffer.from(`\ufeff${text}`, 'utf16le').swap16(),
       codePage: Buffer.from(`# Zürich\n${text}`, 'latin1'),
-      carriageReturns: text.replaceAll('\n', '\r'),
-      dos: `${text}\x1a`,
-      webPage: text.replaceAll(' ', '\u00a0'),
       helm: `---\n# Source: a\n---\n${text}---\n`,
     };
     const dir = t.testdir(files);
     for (const name of Object.keys(files)) t.strictSame(loadConfig(join(dir, name), ENV).file, read(text).file, name);
   });
 }
+
+t.test('an invisible character that breaks the file is named with its line', async (t) => {
+  for (const [text, cause] of [
+    [fence('stage:\u00a0accept'), /^f:4: this line has the invisible character U\+00A0/],
+    [fence('stage: accept\u200b'), /^f:4: .* U\+200B/],
+    [fence('').replaceAll(' ', '\u00a0'), /^f:2: .* U\+00A0/],
+    [`${fence('')}\x1a`, /^f:6: .* U\+001A/],
+    [fence('').replaceAll('\n', '\r'), /^f:1: this line ends with CR/],
+  ] as const)
+    matches(t, refusal(text), cause);
+  const harmless = `${fence('stage: strict # a\u00a0comment')}stateFile: "/a\u00a0b"\n`.replaceAll('\n', '\r\n');
+  matches(t, refusal(harmless), /^f:4: fences\[0\].stage/);
+});
 
 t.test('UTF-32, and UTF-16 without a byte order mark, are refused with the cause', async (t) => {
   const files = {
