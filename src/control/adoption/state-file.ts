@@ -10,6 +10,7 @@ import { randomUUID } from 'node:crypto';
 import { lstat, open, readdir, rename, rm } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
+import * as z from 'zod';
 import { type Clock, wallAheadMs, within } from '../../base/process/clock.ts';
 import { isRecord, parseJson } from '../../base/process/json.ts';
 import { NAME_MAX_CHARS } from '../../core/gossip/gossip.ts';
@@ -428,6 +429,96 @@ interface Entry {
 
 type Entries = Map<string, Entry>;
 
+/** For a field that counts as missing if it is corrupt. */
+function ifValid<Schema extends z.ZodType>(schema: Schema) {
+  return schema.optional().catch(undefined);
+}
+
+/** zod's `max` would count code points instead. */
+function textUpTo(length: number) {
+  return z.string().refine((text) => text.length <= length);
+}
+
+const stageSchema = z.enum(STAGES);
+const nameSchema = textUpTo(NAME_MAX_CHARS);
+const hexSchema = z.string().regex(/^(?:[0-9a-f]{2}){0,255}$/);
+const ipSchema = z.string().refine((address) => canonicalAddress(address) === address);
+const countSchema = z.int().min(0);
+/** JSON's 1e999 is infinite, which `shifted` caps like any other time in the future. */
+const timeSchema = z.number().min(0).or(z.literal(Number.POSITIVE_INFINITY));
+
+const addressSchema = z
+  .object({
+    address: ipSchema,
+    atMs: timeSchema,
+    ownMs: timeSchema,
+    sharedMs: timeSchema,
+    members: z.array(z.object({ name: nameSchema, port: countSchema.max(65_535) })).max(MEMBERS_MAX),
+    pod: z.unknown().transform(readPodRef).optional(),
+  })
+  .transform(({ pod, ...row }): RememberedAddress => (pod === undefined ? row : { ...row, pod }));
+
+const joinSchema = z.looseObject({
+  address: ipSchema,
+  direction: z.enum(['inbound', 'outbound']),
+  hasLabel: z.boolean(),
+  members: z.array(z.looseObject({ name: z.string(), address: z.string() })).max(JOIN_MEMBERS_MAX),
+});
+
+/** One corrupt address or join makes all of a fence's ring data unusable. */
+const ringSchema = z
+  .object({
+    transport: ifValid(z.enum(['native', 'dskit'])),
+    addresses: z.array(addressSchema),
+    appPort: ifValid(z.enum(['used', 'unused'])),
+    podUid: ifValid(nameSchema),
+    labelVerification: ifValid(z.looseObject({ runId: z.string(), verifies: z.boolean() })),
+    joins: z.array(joinSchema).max(JOINS_MAX).default([]),
+  })
+  .transform(
+    ({ transport, addresses, appPort, podUid, labelVerification, joins }): RingMemory => ({
+      transport,
+      addresses,
+      ...(appPort && { appPort }),
+      ...(podUid !== undefined && { podUid }),
+      ...(labelVerification && { labelVerification }),
+      ...(joins.length > 0 && { joins }),
+    }),
+  );
+
+const stepSchema = z
+  .object({
+    kind: z.enum(STEP_KINDS),
+    stage: stageSchema,
+    sequence: countSchema,
+    atMs: countSchema,
+    isFleet: z.boolean(),
+    from: stageSchema,
+    goal: ifValid(stageSchema),
+  })
+  .transform((step): ManualStep => ({ ...step, goal: step.goal }));
+
+const appSchema = z
+  .object({ label: hexSchema, wire: z.enum(LABEL_MODES), takesAny: z.boolean().catch(false), stage: stageSchema })
+  .transform(({ label, wire, takesAny, stage }) => ({
+    learned: { label: Uint8Array.fromHex(label), wire, ...(takesAny && { takesAny }) },
+    stage,
+  }));
+
+const entrySchema = z.object({
+  stage: stageSchema,
+  label: hexSchema.min(1),
+  at: textUpTo(40),
+  setting: ifValid(z.enum(STAGE_SETTINGS)),
+  isProvisional: z.boolean().catch(false),
+  manualStep: ifValid(stepSchema),
+  heldFrom: ifValid(stageSchema),
+  cluster: ifValid(nameSchema),
+  app: ifValid(appSchema),
+  // Parsed separately, because corrupt ring data is reported.
+  ring: z.unknown().optional(),
+});
+
 /**
  * Parses the file and validates every field, because anyone may have edited it. Returns a string with the reason if the
  * file is unusable. `fault` is set if only some ring data is corrupt.
@@ -447,17 +538,25 @@ function parseState(bytes: Uint8Array): (Pick<Loaded, 'entries' | 'merges'> & { 
   const entries: Entries = new Map();
   let fault: string | undefined;
   for (const [i, name] of names.entries()) {
-    const entry = readEntry(fences[name]);
+    const stored = entrySchema.safeParse(fences[name]).data;
     // The name is untrusted text, so the message uses the entry's position instead.
-    if (entry === undefined) return `fence entry ${i + 1} is not of the form {stage, label, at}`;
-    const ring = version === 1 ? NO_RING : readRing(entry.ring);
+    if (stored === undefined) return `fence entry ${i + 1} is not of the form {stage, label, at}`;
+    const ring = version === 1 ? NO_RING : ringSchema.safeParse(stored.ring).data;
     if (ring === undefined) fault ??= `the saved ring data in fence entry ${i + 1} is corrupt`;
-    const { app, stage = entry.stage } = readApp((fences[name] as Record<string, unknown>)['app']) ?? {};
-    const manualStep = readManualStep(fences[name] as Record<string, unknown>, stage);
-    entries.set(name, { ...entry, stage, manualStep, ring: { ...(ring ?? NO_RING), ...(app && { app }) } });
+    entries.set(name, toEntry(stored, ring ?? NO_RING));
   }
   const merges = readMerges(value['merges']);
   return fault === undefined ? { entries, merges } : { entries, merges, fault };
+}
+
+function toEntry(stored: z.output<typeof entrySchema>, ring: RingMemory): Entry {
+  const { app, heldFrom, setting, isProvisional, cluster, label, at } = stored;
+  const stage = app?.stage ?? stored.stage;
+  // `heldFrom` has no sequence number, so it counts as the oldest command, and as one without `--fleet`.
+  const manualStep =
+    stored.manualStep ?? (heldFrom && { kind: 'down', stage, sequence: 0, atMs: 0, isFleet: false, from: heldFrom });
+  const basis = { setting, isProvisional };
+  return { stage, basis, cluster, label, at, manualStep, ring: app ? { ...ring, app: app.learned } : ring };
 }
 
 const storedMerges = pastMergeSchema.refine(({ from, until }) => Date.parse(from) <= Date.parse(until)).array();
@@ -491,29 +590,6 @@ function formatApp(app: LearnedLabel | undefined, stage: Stage): object {
 }
 
 /**
- * Parses an entry's `app` field, which holds the fence's stage and the cluster label that the fence learned from its
- * app. This stage overrides the entry's own `stage` field, which may say `observe` for the sake of older releases.
- * Returns undefined if `app` is missing or corrupt.
- */
-function readApp(value: unknown): { readonly app: LearnedLabel; readonly stage: Stage } | undefined {
-  if (!isRecord(value) || typeof value['label'] !== 'string' || !/^(?:[0-9a-f]{2}){0,255}$/.test(value['label']))
-    return undefined;
-  const wire = LABEL_MODES.find((one) => one === value['wire']);
-  const stage = STAGES.find((one) => one === value['stage']);
-  return (
-    wire &&
-    stage && {
-      app: {
-        label: Uint8Array.from(Buffer.from(value['label'], 'hex')),
-        wire,
-        ...(value['takesAny'] === true && { takesAny: true }),
-      },
-      stage,
-    }
-  );
-}
-
-/**
  * Formats the ring data so that it fits in `maxBytes`. The records of indirect joins (gossip/indirect-joins.ts) are
  * added first. The remaining space is filled with addresses, most recent first.
  */
@@ -532,91 +608,4 @@ function formatRing(ring: RingMemory, maxBytes: number): object {
     joins: joins?.filter(fits),
     addresses: addresses.toSorted((a, b) => b.atMs - a.atMs).filter(fits),
   };
-}
-
-function readEntry(value: unknown): (Omit<Entry, 'ring' | 'manualStep'> & { readonly ring: unknown }) | undefined {
-  if (!isRecord(value)) return undefined;
-  const { stage, cluster, label, at, ring } = value;
-  const known = STAGES.find((name) => name === stage);
-  if (known === undefined || typeof label !== 'string' || typeof at !== 'string') return undefined;
-  if (!/^(?:[0-9a-f]{2}){1,255}$/.test(label) || at.length > 40) return undefined;
-  const isName = typeof cluster === 'string' && cluster.length <= NAME_MAX_CHARS;
-  const setting = STAGE_SETTINGS.find((name) => name === value['setting']);
-  const basis = { setting, isProvisional: value['isProvisional'] === true };
-  return { stage: known, basis, cluster: isName ? cluster : undefined, label, at, ring };
-}
-
-/**
- * Reads an entry's `manualStep`. If that field is missing or incomplete, reads `heldFrom` instead. Earlier releases use
- * `heldFrom` to store the stage from which a user lowered the fence. It has no sequence number, so it is treated as the
- * oldest command, and as one that was given without `--fleet`.
- */
-function readManualStep(entry: Record<string, unknown>, entryStage: Stage): ManualStep | undefined {
-  const stageIn = (value: unknown) => STAGES.find((name) => name === value);
-  const fields = isRecord(entry['manualStep']) ? entry['manualStep'] : {};
-  const { sequence, atMs, isFleet } = fields;
-  const kind = STEP_KINDS.find((name) => name === fields['kind']);
-  const stage = stageIn(fields['stage']);
-  const from = stageIn(fields['from']);
-  if (kind && stage && from && isCount(sequence) && isCount(atMs) && typeof isFleet === 'boolean')
-    return { kind, stage, sequence, atMs, isFleet, from, goal: stageIn(fields['goal']) };
-  const heldFrom = stageIn(entry['heldFrom']);
-  return heldFrom && { kind: 'down', stage: entryStage, sequence: 0, atMs: 0, isFleet: false, from: heldFrom };
-}
-
-function isCount(value: unknown): value is number {
-  return isTime(value) && Number.isSafeInteger(value);
-}
-
-/** Returns undefined if any part is corrupt. */
-function readRing(value: unknown): RingMemory | undefined {
-  if (!isRecord(value) || !Array.isArray(value['addresses'])) return undefined;
-  const { transport, appPort, podUid, labelVerification, joins = [] } = value;
-  if (!Array.isArray(joins) || joins.length > JOINS_MAX || !joins.every(isJoin)) return undefined;
-  const addresses = value['addresses'].map(readAddress);
-  if (!addresses.every((row) => row !== undefined)) return undefined;
-  return {
-    transport: transport === 'native' || transport === 'dskit' ? transport : undefined,
-    addresses,
-    ...((appPort === 'used' || appPort === 'unused') && { appPort }),
-    ...(typeof podUid === 'string' && podUid.length <= NAME_MAX_CHARS && { podUid }),
-    ...(isVerification(labelVerification) && { labelVerification }),
-    ...(joins.length > 0 && { joins }),
-  };
-}
-
-function isVerification(value: unknown): value is LabelVerification {
-  return isRecord(value) && typeof value['runId'] === 'string' && typeof value['verifies'] === 'boolean';
-}
-
-function isJoin(value: unknown): value is IndirectJoin {
-  if (!isRecord(value)) return false;
-  const { address, direction, hasLabel, members } = value;
-  if (typeof address !== 'string' || canonicalAddress(address) !== address) return false;
-  if ((direction !== 'inbound' && direction !== 'outbound') || typeof hasLabel !== 'boolean') return false;
-  const isNamed = (one: unknown) =>
-    isRecord(one) && typeof one['name'] === 'string' && typeof one['address'] === 'string';
-  return Array.isArray(members) && members.length <= JOIN_MEMBERS_MAX && members.every(isNamed);
-}
-
-function readAddress(value: unknown): RememberedAddress | undefined {
-  if (!isRecord(value)) return undefined;
-  const { address, atMs, ownMs, sharedMs, members } = value;
-  if (typeof address !== 'string' || canonicalAddress(address) !== address) return undefined;
-  if (!isTime(atMs) || !isTime(ownMs) || !isTime(sharedMs)) return undefined;
-  if (!Array.isArray(members) || members.length > MEMBERS_MAX || !members.every(isMember)) return undefined;
-  const row = { address, atMs, ownMs, sharedMs, members: members.map(({ name, port }) => ({ name, port })) };
-  const pod = readPodRef(value['pod']);
-  return pod === undefined ? row : { ...row, pod };
-}
-
-function isTime(value: unknown): value is number {
-  return typeof value === 'number' && value >= 0;
-}
-
-function isMember(value: unknown): value is RememberedAddress['members'][number] {
-  if (!isRecord(value)) return false;
-  const { name, port } = value;
-  const isPort = typeof port === 'number' && Number.isInteger(port) && port >= 0 && port <= 65_535;
-  return isPort && typeof name === 'string' && name.length <= NAME_MAX_CHARS;
 }
