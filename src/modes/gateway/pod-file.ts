@@ -4,8 +4,10 @@
  * pods would keep blocking their gossip.
  */
 
+import * as z from 'zod';
 import type { Clock } from '../../base/process/clock.ts';
 import type { Rows } from '../../base/process/differences.ts';
+import { isRecord } from '../../base/process/json.ts';
 import { memoize } from '../../base/process/memoize.ts';
 import type { EndpointSlice, PodAddresses } from '../../inputs/kubernetes/endpoint-watch.ts';
 import { fieldsOf, textsOf } from '../../inputs/kubernetes/fields.ts';
@@ -170,41 +172,83 @@ export async function openPodFile(options: PodFileOptions): Promise<PodFile> {
   };
 }
 
+// The schemas of rows list only the fields that a row cannot do without. Rows are validated instead of parsed, so that
+// they keep their other fields and are not copied.
+const listSchema = z.array(z.unknown());
+const podSchema = z.object({
+  uid: z.string(),
+  namespace: z.string(),
+  name: z.string(),
+  addresses: listSchema,
+  containers: listSchema,
+  labels: z.custom((labels) => typeof labels === 'object'),
+});
+const addressesSchema = z.object({ namespace: z.string(), name: z.string(), addresses: z.array(z.string()) });
+const serviceSchema = addressesSchema.extend({
+  selector: z.custom((selector) => Object.keys(fieldsOf(selector)).length > 0),
+  ports: z.array(z.object({ port: z.custom((port) => typeof port === 'number') })),
+});
+const sliceSchema = z.object({ service: z.string(), pods: z.array(addressesSchema) });
+const siblingsSchema = z.object({ siblingOf: z.array(z.object({ entries: listSchema })).optional() });
+const appRecordSchema = z.object({
+  id: z.string(),
+  naming: z.enum(NAMINGS),
+  isAdvanced: z.boolean(),
+  ofSiblings: z.custom((origin) => !isRecord(origin) || siblingsSchema.validate(origin)).optional(),
+});
+
+/** For an optional list whose invalid rows are dropped. */
+function validRows<Row>(rowSchema: z.ZodType) {
+  const isValid = (row: unknown): row is Row => rowSchema.validate(row);
+  return listSchema
+    .transform((rows) => rows.filter(isValid))
+    .optional()
+    .catch(undefined);
+}
+
+const namesSchema = listSchema
+  .transform((names) => names.map(String))
+  .optional()
+  .catch(undefined);
+
+const fileSchema = z.object({
+  version: z.literal(VERSION),
+  atMs: z.unknown().optional(),
+  pods: z.custom<readonly StoredPod[]>((pods) => z.array(podSchema).validate(pods)),
+  annotations: z.custom<Readonly<Record<string, Pod['annotations']>>>(),
+  services: validRows<Service>(serviceSchema),
+  slices: validRows<EndpointSlice>(sliceSchema),
+  previous: validRows<PodAddresses>(addressesSchema),
+  kept: validRows<AppRecord>(appRecordSchema),
+  ringNames: namesSchema,
+  ringsWithOutsideMembers: namesSchema,
+  otherGateways: z.unknown().transform(textsOf).optional(),
+  specs: z.unknown().transform(fieldsOf).optional(),
+  isOff: z.boolean().catch(false),
+});
+
 async function load(
   store: PodFileStore,
   { file, clock, onProblem }: PodFileOptions,
 ): Promise<StoredSnapshot | undefined> {
   try {
-    const {
-      version,
-      atMs,
-      pods,
-      annotations,
-      services,
-      slices,
-      specs,
-      ringNames,
-      ringsWithOutsideMembers,
-      previous,
-      kept,
-      otherGateways,
-      isOff,
-    } = await store.read();
-    if (version !== VERSION || !Array.isArray(pods) || !pods.every(isPod))
-      throw new Error('it has an unsupported format');
-    if (clock.wallNow() - Number(atMs) > AGE_MAX_MS) return undefined;
+    const stored = fileSchema.safeParse(await store.read()).data;
+    if (stored === undefined) throw new Error('it has an unsupported format');
+    if (clock.wallNow() - Number(stored.atMs) > AGE_MAX_MS) return undefined;
+    const { services, slices, previous, ringNames, ringsWithOutsideMembers, kept, otherGateways, specs, isOff } =
+      stored;
     return {
-      pods: pods.map(restoreAnnotations),
-      annotations: new Map(Object.entries(annotations as ClusterSnapshot['annotations'])),
-      ...(Array.isArray(services) && { services: services.filter(isService) }),
-      ...(Array.isArray(slices) && { slices: slices.filter(isSlice) }),
-      ...(Array.isArray(previous) && { previous: previous.filter(hasAddresses) }),
-      ...(Array.isArray(ringNames) && { ringNames: ringNames.map(String) }),
-      ...(Array.isArray(ringsWithOutsideMembers) && { ringsWithOutsideMembers: ringsWithOutsideMembers.map(String) }),
-      ...(Array.isArray(kept) && { kept: kept.filter(isAppRecord) }),
-      ...(otherGateways !== undefined && { otherGateways: textsOf(otherGateways) }),
-      ...(specs !== undefined && { specs: fieldsOf(specs) }),
-      ...(isOff === true && { isOff }),
+      pods: stored.pods.map(restoreAnnotations),
+      annotations: new Map(Object.entries(stored.annotations)),
+      ...(services && { services }),
+      ...(slices && { slices }),
+      ...(previous && { previous }),
+      ...(ringNames && { ringNames }),
+      ...(ringsWithOutsideMembers && { ringsWithOutsideMembers }),
+      ...(kept && { kept }),
+      ...(otherGateways && { otherGateways }),
+      ...(specs && { specs }),
+      ...(isOff && { isOff }),
     };
   } catch (error) {
     const { cause, message } = error as Error;
@@ -227,33 +271,4 @@ function markOptedOut(pod: Pod): StoredPod {
 
 function restoreAnnotations({ ownAnnotations, ...pod }: StoredPod): Pod {
   return { ...pod, annotations: ownAnnotations ?? pod.annotations };
-}
-
-function isAppRecord(value: unknown): value is AppRecord {
-  const { id, naming, isAdvanced, ofSiblings } = fieldsOf(value);
-  const { siblingOf = [] } = fieldsOf(ofSiblings);
-  const hasRings = Array.isArray(siblingOf) && siblingOf.every((ring) => Array.isArray(fieldsOf(ring)['entries']));
-  return typeof id === 'string' && NAMINGS.some((one) => one === naming) && typeof isAdvanced === 'boolean' && hasRings;
-}
-
-function isService(value: unknown): value is Service {
-  const { selector, ports } = fieldsOf(value);
-  const hasPorts = Array.isArray(ports) && ports.every((one) => typeof fieldsOf(one)['port'] === 'number');
-  return hasAddresses(value) && hasPorts && Object.keys(fieldsOf(selector)).length > 0;
-}
-
-function isPod(value: unknown): value is Pod {
-  const { uid, namespace, name, addresses, containers, labels } = (value ?? {}) as Partial<Pod>;
-  const hasNames = [uid, namespace, name].every((text) => typeof text === 'string');
-  return hasNames && Array.isArray(addresses) && Array.isArray(containers) && typeof labels === 'object';
-}
-
-function isSlice(value: unknown): value is EndpointSlice {
-  const { service, pods } = (value ?? {}) as Partial<EndpointSlice>;
-  return typeof service === 'string' && Array.isArray(pods) && pods.every(hasAddresses);
-}
-
-function hasAddresses(value: unknown): value is PodAddresses {
-  const { namespace, name, addresses } = fieldsOf(value);
-  return Array.isArray(addresses) && [namespace, name, ...addresses].every((text) => typeof text === 'string');
 }
