@@ -358,9 +358,9 @@ function whyNotWritten(error: unknown): string {
  * optional: `setting`, `isProvisional`, `manualStep`, `cluster`, `heldFrom`, `app`, `appPort`, `podUid`, `joins`,
  * `pod`, `labelVerification` and `merges`. Older releases ignore the fields that they do not know.
  *
- * If a fence has learned its app's cluster label, an older release that ignores `app` would cut that app off. To
- * prevent this, `stage` is stored as `observe`, and the real stage is stored in `app`. When a user has lowered the
- * stage, `heldFrom` records that change for releases that do not know `manualStep`.
+ * `app.stage` overrides `stage`, because 0.4.0 stores a false `observe` beside a learned cluster label. It ignores an
+ * `app` without a stage. `heldFrom` is only read: before `manualStep`, it held the stage from which a user had lowered
+ * the fence.
  *
  *   {version: 2, fences: {NAME: {
  *     stage, setting, isProvisional,
@@ -575,18 +575,12 @@ function formatState(entries: Entries, merges: Merges): string {
       ...entry,
       setting: basis.setting,
       isProvisional: basis.isProvisional || undefined,
-      heldFrom: entry.manualStep?.kind === 'down' ? entry.manualStep.from : undefined,
-      ...formatApp(ring.app, entry.stage),
+      app: ring.app && { ...ring.app, label: hexOf(ring.app.label), stage: entry.stage },
       ring: formatRing(ring, RINGS_MAX_BYTES / rings),
     },
   ]);
   const state = { version: VERSION, fences: Object.fromEntries(fences) };
   return `${JSON.stringify(merges.size > 0 ? { ...state, merges: Object.fromEntries(merges) } : state)}\n`;
-}
-
-function formatApp(app: LearnedLabel | undefined, stage: Stage): object {
-  if (app === undefined) return {};
-  return { app: { ...app, label: hexOf(app.label), stage }, ...(app.label.length > 0 && { stage: 'observe' }) };
 }
 
 /**

@@ -39,7 +39,7 @@ const entry = (change: object = {}) => ({
 });
 const text = (fences: object, version = 2) => JSON.stringify({ version, fences });
 
-t.test('a learned label is kept, and a release that cannot learn finds observe', async (t) => {
+t.test('a learned label is kept, with the stage that 0.4.0 needs to read it', async (t) => {
   const file = join(t.testdir({}), 'state.json');
   const { state } = await opened(file);
   const app = { label: Uint8Array.from(BLUE), wire: 'own' } as const;
@@ -47,7 +47,8 @@ t.test('a learned label is kept, and a release that cannot learn finds observe',
   await state.saveRing('traces', BLUE, { transport: 'dskit', addresses: [], app });
   const next = (await opened(file)).state;
   t.strictSame([next.stageOf('traces', BLUE), next.ringOf('traces', BLUE).app], ['enforce', app]);
-  matches(t, JSON.parse(readFileSync(file, 'utf8')), { version: 2, fences: { traces: { stage: 'observe' } } });
+  const { traces } = JSON.parse(readFileSync(file, 'utf8')).fences;
+  t.strictSame([traces.stage, traces.app], ['enforce', { label: '626c7565', wire: 'own', stage: 'enforce' }]);
 });
 
 t.test('what was kept is there after a restart, for the same label alone', async (t) => {
@@ -90,14 +91,13 @@ t.test('the last command is stored with the stage, and a replaced fence gets the
   await first.state.save('traces', BLUE, 'observe');
   await first.state.save('traces', BLUE, 'observe', down);
   t.strictSame(known(first), ['observe', down]);
-  const traces = entry({ stage: 'observe', manualStep: down, heldFrom: 'label' });
-  t.strictSame(stored(), { version: 2, fences: { traces } }, 'earlier releases find the step down in heldFrom');
+  const traces = entry({ stage: 'observe', manualStep: down });
+  t.strictSame(stored(), { version: 2, fences: { traces } });
   const second = await opened(file);
   t.strictSame(known(second), ['observe', down]);
   const up = { ...down, kind: 'up', stage: 'accept', sequence: 4 } as const;
   await second.state.save('traces', BLUE, 'accept', up);
   t.strictSame(known(await opened(file)), ['accept', up]);
-  t.equal(stored().fences.traces.heldFrom, undefined, 'and no step down after a step up');
 });
 
 t.test("a ring's commands are found after a restart, without the names of their fences", async (t) => {

@@ -71,7 +71,8 @@ t.test('a forced opening outlasts a restart, until a step up by hand', async (t)
   await said(await run(t, where), /^auto is waiting to enter accept: this fence was manually forced to observe/);
   matches(t, await stage('accept'), { code: 0, stdout: /^traces \(here\): observe -> accept$/m });
   const { fences } = JSON.parse(readFileSync(join(where.dir, 'stages.json'), 'utf8'));
-  t.strictSame([fences.traces.stage, fences.traces.heldFrom], ['accept', undefined]);
+  t.equal(fences.traces.stage, 'accept');
+  t.not(fences.traces.manualStep?.kind, 'down');
 });
 
 t.test('the emergency command reaches a fence that was down, and outlasts restarts', async (t) => {
