@@ -36,7 +36,7 @@ function optionsFor(t: Test, commit: string, name: string) {
 
 async function readPodFile(t: Test, commit: string) {
   const options = optionsFor(t, commit, 'state.json.pods');
-  const { atStart } = await openPodFile({ ...options, snapshot: () => undefined, isSelected: () => true });
+  const { atStart } = await openPodFile({ ...options, snapshot: () => undefined });
   const { version, atMs, ...stored } = JSON.parse(readFileSync(options.file, 'utf8'));
   t.strictSame([version, atMs], [1, WRITTEN_MS]);
   return { atStart, stored: { ...stored, annotations: new Map([['default', { stage: 'label' }]]) } };

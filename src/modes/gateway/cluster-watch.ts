@@ -25,7 +25,6 @@ import { GATEWAY_PODS, watchOtherGateways } from './other-gateways.ts';
 import { type ClusterSnapshot, openPodFile, type PodFile } from './pod-file.ts';
 import type { PodHistory } from './pod-history.ts';
 import { rememberOutsideMembers } from './ring-age.ts';
-import { isSelected } from './selection.ts';
 
 /** How long the gateway waits for the API server before it falls back to the pods that are cached on disk. */
 const API_WAIT_MS = 5_000;
@@ -243,7 +242,6 @@ export async function createClusterWatch(options: ClusterWatchOptions): Promise<
             const cluster = fromApiServer();
             return cluster && { ...cluster, previous: history.previous(), kept: appNamings.list() };
           },
-          isSelected: (pod) => isSelected(pod, settings),
           onProblem: createProblemLogger(log, 'the pod cache file'),
         });
   const { previous = [], pods: previousPods = [], slices: previousSlices = [] } = podFile?.atStart ?? {};

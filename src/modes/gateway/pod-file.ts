@@ -8,7 +8,6 @@ import * as z from 'zod';
 import type { Clock } from '../../base/process/clock.ts';
 import type { Rows } from '../../base/process/differences.ts';
 import { isRecord } from '../../base/process/json.ts';
-import { memoize } from '../../base/process/memoize.ts';
 import type { EndpointSlice, PodAddresses } from '../../inputs/kubernetes/endpoint-watch.ts';
 import { fieldsOf, textsOf } from '../../inputs/kubernetes/fields.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
@@ -95,12 +94,6 @@ interface PodFileOptions {
   /** Returns the state to store, or undefined if it is not known yet. */
   snapshot(): ClusterSnapshot | undefined;
   /**
-   * Whether a gateway of an earlier Ringfence release would also watch the pod. If not, the pod is stored with the
-   * annotation that turns its fence off. After a rollback, the earlier gateway then does not fence that pod when it
-   * reads the file.
-   */
-  isSelected(pod: Pod): boolean;
-  /**
    * Called with a one-line reason when the file cannot be read or written, and with undefined after a successful write.
    */
   onProblem(why: string | undefined): void;
@@ -115,13 +108,12 @@ export async function openPodFile(options: PodFileOptions): Promise<PodFile> {
   let isShared = false;
   let writtenMs = Number.NEGATIVE_INFINITY;
   const store = new PodFileStore(file, clock);
-  const storedPod = memoize((pod: Pod): StoredPod => (options.isSelected(pod) ? pod : markOptedOut(pod)));
   const write = async (how: 'update' | 'rewrite') => {
     const cluster = snapshot();
     if (cluster === undefined || isDiscarded) return;
     writtenMs = clock.now();
     const annotations = Object.fromEntries(cluster.annotations);
-    const pods = Array.from(cluster.pods, (pod) => storedPod(pod));
+    const pods = [...cluster.pods];
     // Leave out the keys `needsListing` and `installation`, because an earlier Ringfence release rejects a spec that
     // has them. Nothing is lost: they matter only while the API server is reachable.
     const stored = (spec: unknown) => ({ ...fieldsOf(spec), needsListing: undefined, installation: undefined });
@@ -257,17 +249,8 @@ async function load(
   }
 }
 
+/** For some pods, 0.4.0 stores a false `fence: off` in `annotations`, and the real ones in `ownAnnotations`. */
 type StoredPod = Pod & { readonly ownAnnotations?: Pod['annotations'] };
-
-/**
- * Adds the annotation that turns a pod's fence off. This is for pods that an earlier Ringfence release would not
- * select. If Ringfence is rolled back while the API server is unreachable, that release fences every pod in the file
- * that lacks the annotation. The pod must still be in the file, because that release removes leftover nftables rules
- * only from pods that the file lists.
- */
-function markOptedOut(pod: Pod): StoredPod {
-  return { ...pod, annotations: { ...pod.annotations, fence: 'off' }, ownAnnotations: pod.annotations };
-}
 
 function restoreAnnotations({ ownAnnotations, ...pod }: StoredPod): Pod {
   return { ...pod, annotations: ownAnnotations ?? pod.annotations };

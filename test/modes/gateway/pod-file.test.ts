@@ -1,7 +1,6 @@
 import { existsSync, mkdirSync, readFileSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { hasMemberLabel } from '../../../src/modes/gateway/known-apps.ts';
 import {
   type ClusterSnapshot,
   openPodFile,
@@ -32,7 +31,6 @@ function setUp(t: Test, text?: string) {
       file,
       clock,
       snapshot: () => world.known,
-      isSelected: hasMemberLabel,
       onProblem: (why) => problems.push(why),
     });
   return { file, clock, world, problems, open };
@@ -155,7 +153,7 @@ t.test('the file of a cluster in which nothing changes does not get too old', as
   t.strictSame((await open()).atStart, cluster);
 });
 
-t.test('to an earlier release, the pods that it would not select have opted out', async (t) => {
+t.test('discovered pods are stored as they are, with their apps and the other gateways', async (t) => {
   const { world, open, file } = setUp(t);
   const pods = [tempoPod(), alertmanagerPod({ annotations: { 'ringfence.dev/stage': 'accept' } })].map(podOf);
   const kept = [{ id: 'default/main/alertmanager', naming: 'table', isAdvanced: true }] as const;
@@ -165,9 +163,9 @@ t.test('to an earlier release, the pods that it would not select have opted out'
   await first.stop();
   t.strictSame(
     JSON.parse(readFileSync(file, 'utf8')).pods.map(({ annotations }: { annotations: object }) => annotations),
-    [{}, { stage: 'accept', fence: 'off' }],
+    [{}, { stage: 'accept' }],
   );
-  t.strictSame((await open()).atStart, world.known, 'this release reads them as they were');
+  t.strictSame((await open()).atStart, world.known);
 });
 
 t.test('a file with one malformed pod is ignored, and other malformed entries are dropped', async (t) => {
