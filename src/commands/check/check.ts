@@ -3,7 +3,7 @@
  * status pages, and evaluates them.
  */
 
-import type { Clock } from '../../base/process/clock.ts';
+import { type Clock, sleep } from '../../base/process/clock.ts';
 import { inLanes } from '../../base/process/lanes.ts';
 import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
 import type { KubernetesApi, PageReader } from '../../inputs/kubernetes/api.ts';
@@ -162,7 +162,7 @@ export async function checkCluster(options: CheckOptions): Promise<CheckReport> 
       findings.some(({ kind }) => kind === 'split'),
     );
     if (split.length > 0) {
-      await new Promise<void>((resolve) => clock.after(SECOND_LOOK_MS, resolve));
+      await sleep(clock, SECOND_LOOK_MS);
       const again = all.filter(({ cluster }) => split.some(({ ring }) => ring === cluster));
       await reader.readRings(again, all, deadline, renew);
     }

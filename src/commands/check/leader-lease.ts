@@ -2,7 +2,7 @@
  * Finds out from the leader's Lease whether the GossipRings are current. The Lease expires within seconds, whereas
  * a GossipRing's `confirmedAt` is renewed only every few minutes.
  */
-import type { Clock } from '../../base/process/clock.ts';
+import { type Clock, sleep } from '../../base/process/clock.ts';
 import { LEADER_LEASE_MS, PROBLEM_ANNOTATION, RENEW_MS } from '../../inputs/kubernetes/election.ts';
 import { fieldsOf, textOf, textsOf } from '../../inputs/kubernetes/fields.ts';
 import { utcText } from '../../report/findings/words.ts';
@@ -39,7 +39,7 @@ export async function readLeaseState(
   const renewedMs = Date.parse(renewed);
   if (Math.abs(clock.wallNow() - renewedMs) <= EXPIRED_AFTER_MS) return stateOfRenewed(first.lease);
   // This machine's clock may differ from the leader's, so only a second read proves that the Lease has expired.
-  await new Promise<void>((resolve) => clock.after(REREAD_AFTER_MS, resolve));
+  await sleep(clock, REREAD_AFTER_MS);
   const second = await get();
   if (!hasLease(second)) return stateWithout(second, name);
   if (renewTimeOf(second.lease) !== renewed) return stateOfRenewed(second.lease);

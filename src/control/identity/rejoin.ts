@@ -5,7 +5,7 @@
  * part. The fence transfers no app state: the members exchange that themselves, through their fences.
  */
 
-import type { Clock } from '../../base/process/clock.ts';
+import { type Clock, sleep } from '../../base/process/clock.ts';
 import { inLanes } from '../../base/process/lanes.ts';
 import { type Tuple, tupleKey, tupleOf } from '../../core/gossip/gossip.ts';
 import type { PushPullNode } from '../../core/protocol/messages.ts';
@@ -157,7 +157,7 @@ async function verifyMembers(
       if (!proven.has(key) && isInTime() && (await options.hasOwnershipProofSince(member, sinceMs))) proven.add(key);
     });
     open = open.filter((member) => !proven.has(tupleKey(member)));
-    if (open.length > 0) await pause(clock);
+    if (open.length > 0) await sleep(clock, PAUSE_MS);
   }
   return proven;
 }
@@ -210,7 +210,7 @@ async function join(
       if (clock.now() < endMs) await (options.isLocal(address) ? toApp(accusingRows) : toPeer(address, accusingRows));
     });
     await Promise.all([toPeer(contact, forPeer), toApp(forApp)]);
-    await pause(clock);
+    await sleep(clock, PAUSE_MS);
   }
 }
 
@@ -223,8 +223,4 @@ function isExpected(options: RejoinOptions, { address, port }: Tuple): boolean {
 function missingFrom(table: MemberTableAnswer, other: MemberTableAnswer): Rows {
   const had = new Set(halfOf(table).members.map(tupleKey));
   return other.rows.filter((row) => isAlive(row) && !had.has(tupleKey(tupleOf(row.Name, row))));
-}
-
-function pause(clock: Clock): Promise<void> {
-  return new Promise((resolve) => clock.after(PAUSE_MS, resolve));
 }

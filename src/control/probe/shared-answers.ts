@@ -2,7 +2,7 @@
  * Shares probe results among the fences of one ring in one process. A gateway may run dozens of such fences, and each
  * would otherwise send the same probes to every member.
  */
-import type { Clock } from '../../base/process/clock.ts';
+import { type Clock, sleep } from '../../base/process/clock.ts';
 
 /**
  * Returns the result for the request `key`: a recent cached one, or else the result of `ask`. `isReply` distinguishes a
@@ -97,7 +97,7 @@ export function createPacedShare(clock: Clock): Share {
   const pauses = new Map<string, Promise<unknown>>();
   const fastest = new Map<string, number>();
   const pause = (key: string, ms: number): void => {
-    const over = new Promise<void>((resolve) => clock.after(ms, resolve));
+    const over = sleep(clock, ms);
     pauses.set(
       key,
       over.then(() => pauses.delete(key)),
