@@ -74,8 +74,7 @@ export class PodClient {
    */
   async visit<T>(pod: Pod, port: number, deadline: AbortSignal, work: (session: PodSession) => Promise<T>): Promise<T> {
     const key = `${pod.namespace}:${port}`;
-    const working = this.#working.get(key) ?? new Set();
-    this.#working.set(key, working);
+    const working = this.#working.getOrInsert(key, new Set());
     let server: PodServer = { pod, port, isTls: false, route: 'proxy' };
     let hasAnswered = false;
     let tunnel: Promise<Tunnel> | undefined;

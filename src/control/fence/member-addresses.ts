@@ -121,9 +121,9 @@ export class MemberAddresses {
 
   #indexAddresses(): ReadonlyMap<string, readonly string[]> {
     const { admits } = this.#fence.context.admission();
-    const index = new Map<string, readonly string[]>();
+    const index = new Map<string, string[]>();
     const add = (name: string, addresses: readonly string[]): void => {
-      for (const id of instanceIds(name)) index.set(id, [...(index.get(id) ?? []), ...addresses]);
+      for (const id of instanceIds(name)) index.getOrInsert(id, []).push(...addresses);
     };
     for (const { name, address, listedAddress } of this.behindNat) add(name, [address, listedAddress]);
     for (const { name, advertised, sendsFrom } of this.wrong) {

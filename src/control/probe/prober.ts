@@ -325,7 +325,7 @@ function distinct(targets: readonly ProbeTarget[]): readonly Given[] {
 }
 
 function sameNames(a: ReadonlySet<string | undefined>, b: ReadonlySet<string | undefined>): boolean {
-  return a.size === b.size && [...a].every((name) => b.has(name));
+  return a.size === b.size && a.isSubsetOf(b);
 }
 
 function legAfter(

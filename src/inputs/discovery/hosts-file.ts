@@ -22,7 +22,7 @@ export function parseHosts(text: string): HostsTable {
   for (const line of text.split('\n')) {
     const [address = '', ...names] = line.replace(/#.*/s, '').trim().split(/\s+/);
     if (isIP(address) === 0) continue;
-    for (const name of names.map(hostsKeyOf)) table.set(name, [...(table.get(name) ?? []), address]);
+    for (const name of names.map(hostsKeyOf)) table.getOrInsert(name, []).push(address);
   }
   return table;
 }

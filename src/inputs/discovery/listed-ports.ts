@@ -15,9 +15,7 @@ export class PortListing {
     for (const endpoint of endpoints) {
       const address = canonicalAddress(endpoint.address);
       if (address === undefined || endpoint.port === 0) continue;
-      const ports = this.#byAddress.get(address) ?? [];
-      ports.push(endpoint.port);
-      this.#byAddress.set(address, ports);
+      this.#byAddress.getOrInsert(address, []).push(endpoint.port);
       this.#ports.add(endpoint.port);
     }
   }

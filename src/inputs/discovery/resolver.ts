@@ -430,11 +430,8 @@ export class SourceResolver {
 }
 
 function createCompletion(): Pick<Round, 'over' | 'end'> {
-  let end = () => {};
-  const over = new Promise<void>((resolve) => {
-    end = resolve;
-  });
-  return { over, end };
+  const { promise, resolve } = Promise.withResolvers<void>();
+  return { over: promise, end: resolve };
 }
 
 /** Returns the sorted union of the lists, or `before` itself if the content is the same. */
@@ -514,10 +511,7 @@ class SourceState {
    * missing addresses get no grace period.
    */
   answer(found: ReadonlySet<string>, nowMs: number, isExact = false): boolean {
-    const isSame =
-      this.lastSuccessMs > 0 &&
-      found.size === this.listed.size &&
-      [...found].every((address) => this.listed.has(address));
+    const isSame = this.lastSuccessMs > 0 && found.size === this.listed.size && found.isSubsetOf(this.listed);
     if (!isSame) this.#list(found, nowMs);
     if (isExact) this.#left.clear();
     this.lastSuccessMs = nowMs;

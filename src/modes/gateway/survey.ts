@@ -74,7 +74,7 @@ export function surveyPods(pods: readonly PodFacts[], gateway: GatewayFile, node
   for (const { pod, origin, plan, unfencedPorts } of planned) {
     for (const { cluster, port } of plan.rings ?? []) {
       const fence = plan.fences.find((one) => one.cluster === cluster);
-      rings.set(cluster, [...(rings.get(cluster) ?? []), { pod, origin, plan, unfencedPorts, port, fence }]);
+      rings.getOrInsert(cluster, []).push({ pod, origin, plan, unfencedPorts, port, fence });
     }
   }
   return {

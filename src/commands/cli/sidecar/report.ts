@@ -43,8 +43,7 @@ function grouped(
 ): string[] {
   const titles = new Map<string, string[]>();
   for (const outcome of outcomes) {
-    for (const words of new Set(wordsOf(outcome)))
-      titles.set(words, [...(titles.get(words) ?? []), titleOf(outcome.workload.object)]);
+    for (const words of new Set(wordsOf(outcome))) titles.getOrInsert(words, []).push(titleOf(outcome.workload.object));
   }
   return [...titles].map(
     ([words, [first, ...more]]) => `${first}${more.length > 0 ? ` (and ${more.length} more)` : ''} ${words}`,

@@ -59,9 +59,8 @@ export function updateRemembered(ring: RememberSources): Map<string, RememberedA
     // An address from gossip can contain arbitrary bytes, so only addresses in canonical form are stored.
     if (foreignLabel !== undefined || state === 'left' || canonicalAddress(address) !== address) continue;
     if (admitted && ring.isCertain(address)) certain.add(address);
-    const named = members.get(address) ?? [];
+    const named = members.getOrInsert(address, []);
     if (name !== undefined && named.length < MEMBERS_MAX) named.push({ name, port });
-    members.set(address, named);
   }
   const kept = new Map<string, RememberedAddress>();
   for (const address of new Set([...before.keys(), ...members.keys()])) {

@@ -37,7 +37,7 @@ export function createDowntimeLog(
   };
   return (fence, absence) => {
     if (reports.size === 0) firstMs = clock.now();
-    reports.set(fence, [...(reports.get(fence) ?? []), absence]);
+    reports.getOrInsert(fence, []).push(absence);
     cancel();
     cancel = clock.after(Math.min(GATHER_MS.quiet, firstMs + GATHER_MS.max - clock.now()), write);
   };

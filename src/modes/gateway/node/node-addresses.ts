@@ -111,11 +111,11 @@ export function parseCniResults(
   text: string,
   pod?: Pick<Pod, 'uid' | 'namespace' | 'name'>,
 ): ReadonlyMap<string, readonly string[]> {
-  const addressesByUid = new Map<string, readonly string[]>();
+  const addressesByUid = new Map<string, string[]>();
   for (const { namespace, name, addresses, ...result } of parseResults(text)) {
     const uid = pod !== undefined && namespace === pod.namespace && name === pod.name ? pod.uid : result.uid;
     // A pod with several networks has one file per network.
-    if (uid !== undefined) addressesByUid.set(uid, [...(addressesByUid.get(uid) ?? []), ...addresses]);
+    if (uid !== undefined) addressesByUid.getOrInsert(uid, []).push(...addresses);
   }
   return addressesByUid;
 }
