@@ -63,6 +63,28 @@ t.test('a hash ring instance that only the other half has must be at a listed ad
   t.strictSame([await isIntroduced('10.0.1.1:9095'), await isIntroduced('10.9.0.1:9095')], [true, false]);
 });
 
+t.test("the app's half must not bring a member at an unlisted address to the survivor either", async (t) => {
+  const isIntroduced = async (state: 'alive' | 'dead', address: string, survivorKnowsIt = false) => {
+    const other = row('other', state, address);
+    let introductions = 0;
+    const { clock } = splitRing(2, [], {
+      survivors: () => [{ address: '10.0.1.1', transport: 'native', atMs: 0 }],
+      toApp: async () => ({ outcome: 'table', rows: [row('app', 'alive', APP), other], instances: [] }),
+      async toPeer({ address }, rows) {
+        if (rows.length > 0) introductions++;
+        const known = survivorKnowsIt ? [other] : [];
+        return { outcome: 'table', rows: [row('survivor', 'alive', address), ...known], instances: [] };
+      },
+    });
+    await clock.pass(10_000);
+    return introductions > 0;
+  };
+  t.equal(await isIntroduced('alive', '10.9.0.1'), false);
+  t.equal(await isIntroduced('alive', '10.0.1.2'), true, 'a listed member');
+  t.equal(await isIntroduced('dead', '10.9.0.1'), true, 'a join does not spread dead members');
+  t.equal(await isIntroduced('alive', '10.9.0.1', true), true, 'both halves already have it');
+});
+
 t.test('the fences of a large ring share the attempts, so that few reach each survivor', async (t) => {
   t.capture(Math, 'random', createDice('survivors').random);
   const [alive, survivors] = [300, 3];
