@@ -139,6 +139,8 @@ t.test("another node's pod is dropped as soon as a running pod is listed at its 
   const { deliver } = afterDeparture(t, [REMOTE]);
   const heir = { ...podOf(REMOTE), uid: 'heir', name: 'heir' };
   t.strictSame(deliver({ ...heir, finished: true }), ['remote', 'heir']);
+  t.strictSame(deliver({ ...heir, hostNetwork: true }), ['remote', 'heir'], 'pods with hostNetwork share an address');
+  t.strictSame(deliver({ ...heir, addresses: ['10.9.0.1'] }), ['remote', 'heir']);
   t.strictSame(deliver(heir), ['heir']);
 });
 
