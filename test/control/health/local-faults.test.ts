@@ -1,6 +1,11 @@
 import t from 'tap';
 import { readKernelCounters } from '../../../src/control/health/kernel-counters.ts';
-import { FAULT_SHOWN_MS, LocalFaults, localCauseOf } from '../../../src/control/health/local-faults.ts';
+import {
+  FAULT_EXPLAINS_MS,
+  FAULT_SHOWN_MS,
+  LocalFaults,
+  localCauseOf,
+} from '../../../src/control/health/local-faults.ts';
 import { createAppHealth } from '../../../src/proxy/app.ts';
 import type { Fault } from '../../../src/proxy/contract.ts';
 
@@ -43,4 +48,16 @@ t.test('a fence without descriptors reports that, and does not blame its app', a
   const faults = new LocalFaults();
   faults.note('EMFILE', 0);
   t.strictSame([faults.read('none', FAULT_SHOWN_MS).length, faults.read('none', FAULT_SHOWN_MS + 1).length], [1, 0]);
+});
+
+t.test('a fault explains symptoms for some minutes, but an increase of unknown age explains none', async (t) => {
+  const counters = { conntrackDrops: 0, conntrackFailedInserts: 0, conntrackEvictions: 0, udpOverflows: 0 };
+  const isCause = (betweenSamplesMs: number, laterMs: number) => {
+    const faults = new LocalFaults();
+    faults.noteCounters(counters, 0);
+    faults.noteCounters({ ...counters, conntrackEvictions: 1 }, betweenSamplesMs);
+    return faults.read('other', betweenSamplesMs + laterMs).length > 0;
+  };
+  t.strictSame([isCause(30_000, 0), isCause(30_001, 0)], [true, false]);
+  t.strictSame([isCause(0, FAULT_EXPLAINS_MS), isCause(0, FAULT_EXPLAINS_MS + 1)], [true, false]);
 });

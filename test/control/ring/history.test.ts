@@ -46,3 +46,12 @@ t.test('a merge survives a restart, and is forgotten a day after its end', async
   writeFileSync(file, JSON.stringify({ version: 2, fences: {}, merges: { 'tempo.prod': [{ ...seen, from: '?' }] } }));
   t.strictSame(await afterStart([]), [], 'a corrupt record is skipped');
 });
+
+t.test('a drop or a delay is dated when its counter rises, and is remembered after its evidence is gone', async (t) => {
+  const history = new RingHistory('tempo.prod', undefined);
+  t.equal(history.recordInterference(0, 0, 1_000), 0);
+  t.equal(history.recordInterference(0, 2, 2_000), 2_000);
+  t.equal(history.recordInterference(0, 2, 3_000), 2_000, 'the counter has not risen');
+  t.equal(history.recordInterference(3_500, 2, 4_000), 3_500, 'a rejection has its own time');
+  t.equal(history.recordInterference(0, 2, 5_000), 3_500);
+});

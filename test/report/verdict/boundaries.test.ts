@@ -12,6 +12,7 @@ import {
   withLeaderSignals,
 } from '../../../src/report/verdict/decide.ts';
 import type { RingObservation, VerdictFacts } from '../../../src/report/verdict/facts.ts';
+import { matches } from '../../matches.ts';
 import { SAMPLE_FINDINGS } from '../findings/samples.ts';
 import { ago, goodSignals, NO_SENDERS, NOW_MS } from './draw.ts';
 
@@ -131,4 +132,11 @@ t.test("a problem of the gateways is not a problem of the ring, but a later rele
     [isOfRing('dead_instance'), isOfRing('spec_refused'), isOfRing('later'), isOfRing('later', 'warning')],
     [true, false, true, false],
   );
+});
+
+t.test("a past merge is in a healthy ring's headline, and a current one is not reported twice", async (t) => {
+  const merges = [{ ring: 'tempo.dev', from: ago(900), until: ago(800) }];
+  matches(t, decide([observation({}, { merges })]).verdict.head, /^After a merge with tempo\.dev/);
+  const { verdict, findings } = decide([observation(finding('merged'), { merges })]);
+  t.strictSame([verdict.kind, findings.map(({ code }) => code)], ['merged', ['merged']]);
 });
