@@ -5,13 +5,13 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import t, { type Test } from 'tap';
-import { type Direction, type PolicySettings, VIEW } from '../../../src/core/policy/decide.ts';
+import type { PolicySettings } from '../../../src/core/policy/decide.ts';
 import { encodeLabelHeader } from '../../../src/core/protocol/label.ts';
 import { CredentialMirror, RECHECK_MS } from '../../../src/proxy/tls/credential-mirror.ts';
 import { Credentials } from '../../../src/proxy/tls/credentials.ts';
 import { parseOpening } from '../../../src/proxy/tls/opening.ts';
 import { PEERS_MAX, PeerHandshakes, REDIAL_AFTER_MS } from '../../../src/proxy/tls/peer-handshakes.ts';
-import { type RouteFacts, routeOf, type TlsTermination } from '../../../src/proxy/tls/route.ts';
+import type { TlsTermination } from '../../../src/proxy/tls/route.ts';
 import { type Authority, createAuthority } from '../../lab/certificates.ts';
 import { framed, MESSAGE, marked } from '../cases.ts';
 import { FOREIGN, fenceTo, frames, makeContext, rejected, startFence, withClock } from '../harness.ts';
@@ -97,18 +97,7 @@ async function startMember(t: Test, setup: Setup, policy: Partial<PolicySettings
     made,
     app,
     mirror,
-    tls,
     port: fence.port,
-    facts: (direction: Direction): RouteFacts => ({
-      direction,
-      address: PEER,
-      view: VIEW.admitted,
-      hello: { kind: 'hello', serverName: NAME, fenceIssuer: undefined },
-      policy: made.context.snapshot().settings,
-      isObserving: false,
-      clientAuth: true,
-      nowMs: now(),
-    }),
     appFiles: () => appFiles,
     restartApp(files: Files): void {
       appFiles = files;
@@ -327,26 +316,6 @@ t.test('observe fails no connection that would work without a fence', async (t) 
   t.ok(await member.reaches(bare.app.port), 'the first connection after a restart with another CA');
   const alertmanager = await startMember(t, { app: OLD_WITH_BOTH, fence: OLD }, { stage: 'observe' }, 'alertmanager');
   t.ok(await isEchoed(alertmanager.port, NEW_WITH_BOTH, 'alertmanager', 'none'), 'a client that only the app trusts');
-});
-
-t.test('with tls.unterminated: reject, the fence terminates TLS even if its files are behind', async (t) => {
-  const { tls, facts } = await startMember(t, { app: NEW, fence: OLD }, { unterminatedTls: 'reject' });
-  await tls.mirror.refresh(PEER);
-  t.equal(routeOf(tls, facts('inbound')), 'terminate');
-});
-
-t.test('at enforce, the fence keeps terminating the TLS of a client that it could not verify', async (t) => {
-  const { tls, facts } = await startMember(t, { app: OLD, fence: OLD }, { stage: 'enforce' });
-  tls.peers.noteUnknownClient(PEER, facts('inbound').nowMs);
-  t.equal(routeOf(tls, facts('inbound')), 'terminate');
-});
-
-t.test('the fence dials early only if the destination is allowed', async (t) => {
-  const { tls, facts } = await startMember(t, { app: OLD, fence: OLD }, { stage: 'accept' });
-  const routes = [VIEW.admitted, 0, VIEW.admitted | VIEW.foreign].map((view) =>
-    routeOf(tls, { ...facts('outbound'), view }),
-  );
-  t.strictSame(routes, ['dial-first', 'terminate', 'terminate']);
 });
 
 t.test('unread TLS needs the cluster label at enforce if the app does not verify labels', async (t) => {

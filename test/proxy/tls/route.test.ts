@@ -63,6 +63,7 @@ table('a fence terminates the TLS of a client unless it would fail to verify tha
   ['an app with an untrusted certificate', { dial: 'untrusted' }, 'unread'],
   ['the same, five minutes later', { dial: 'untrusted', nowMs: 5 * MINUTE_MS }, 'terminate'],
   ['the same, without client certificates', { dial: 'untrusted', clientAuth: false }, 'terminate'],
+  ['the same at enforce', { dial: 'untrusted', policy: { stage: 'enforce' } }, 'terminate'],
   ['an app that refused a handshake', { dial: 'refused' }, 'terminate'],
   ['a fence with a known CA', { fenceIssuer: 'our-ca', dial: 'untrusted' }, 'terminate'],
   ['a fence with another CA', { fenceIssuer: 'other-ca' }, 'decline'],
@@ -80,7 +81,9 @@ table("a fence tries a destination's handshake before it terminates the app's TL
   ['a verified peer at observe', { ...OBSERVE, dial: 'verified' }, 'dial-first'],
   ['just after a failure', { dial: 'refused', nowMs: REDIAL_AFTER_MS - 1 }, 'unread'],
   ['some seconds after a failure', { dial: 'refused', nowMs: REDIAL_AFTER_MS, view: 0 }, 'dial-first'],
-  ['an address with a new owner, which it may reject', { view: VIEW.admitted | VIEW.newOwner }, 'terminate'],
+  ['an address that is not allowed', { view: 0 }, 'terminate'],
+  ['a foreign member', { view: VIEW.admitted | VIEW.foreign }, 'terminate'],
+  ['an address with a new owner', { view: VIEW.admitted | VIEW.newOwner }, 'terminate'],
 ]);
 
 t.test("unread TLS gets the cluster label before it, unless the app's own label serves", async (t) => {
