@@ -37,7 +37,14 @@ async function run(t: Test, scene: Scene, command: (flags: FleetFlags) => Promis
     const alive = { state: 'alive', inDns: true, foreignLabel: null };
     const peer = { ...alive, name: 'b', address: PEER, ...scene.member };
     const members = [{ ...alive, name: 'a', address: LOCAL }, ...(joinsLate && changed.length === 0 ? [] : [peer])];
-    const fence = { name: 'traces', cluster: 'blue', label: '626c7565', member: 'a', stage: 'accept' };
+    const fence = {
+      name: 'traces',
+      cluster: 'blue',
+      label: '626c7565',
+      ringKey: '626c7565',
+      member: 'a',
+      stage: 'accept',
+    };
     return { fences: [{ ...fence, members, membersTotal: scene.membersTotal ?? members.length }] };
   };
   const fetched = t.capture(globalThis, 'fetch', async ({ hostname, searchParams }: URL, { body }: RequestInit) => {
