@@ -9,9 +9,8 @@ export function withPlatforms(page: string): string {
   return withSection(page, 'src/commands/check/platforms.ts', [...head, ...PLATFORMS.map(rowOf)].join('\n'));
 }
 
-/** For a platform that cannot work, the row gives only the reason. */
 function rowOf(platform: Platform): string {
   const { name, works, evidence = 'none', notes = '' } = platform;
   const reason = platform.works !== 'yes' && asSentence(platform.because);
-  return `| ${[`**${name}**`, works, evidence, sentences(reason, works !== 'no' && notes)].join(' | ')} |`;
+  return `| ${[`**${name}**`, works, evidence, sentences(reason, notes)].join(' | ')} |`;
 }

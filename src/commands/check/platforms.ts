@@ -2,6 +2,8 @@
  * The known node platforms. `ringfence check` evaluates nodes against this table, and `npm run docs` writes it into
  * docs/install/platforms.md. No I/O.
  *
+ * Unless a row names its source, its evidence is from the collection nyrahul/linux-kernel-configs 76bbb04.
+ *
  * The notes under "Other cluster components" on that page are based on these sources:
  *
  * - containerd: `internal/cri/server/sandbox_run.go`
@@ -55,15 +57,12 @@ export type Platform = Support & {
   readonly match: NodeMatch;
   /** Markdown, for the documentation only. */
   readonly notes?: string;
-  readonly source?: string;
 };
 
 /** The oldest kernel that test/long/kernels.test.ts runs. */
 const OLDEST_TESTED_KERNEL: Version = [5, 10];
 
 const SAME_MODULES: PlatformEvidence = 'run on a kernel with the same modules missing';
-const CONFIG_COLLECTION = 'nyrahul/linux-kernel-configs 76bbb04';
-const TALOS_CONFIG = 'siderolabs/pkgs: `kernel/build/config-amd64`';
 const TALOS_POD_SECURITY =
   'Talos enforces the Pod Security level `baseline` by default, so label the namespace as `privileged`.';
 const SIDECAR_OPTION = '[sidecars need an option](sidecars.md#linux-before-517)';
@@ -97,7 +96,7 @@ export const PLATFORMS: readonly Platform[] = [
     works: 'no',
     because: "it rejects the gateway's capabilities and hostPath volumes",
     evidence: 'only read',
-    source: "GKE's documentation on Autopilot security",
+    // Source: GKE's documentation on Autopilot security
   },
   {
     name: 'GKE with Container-Optimized OS before Linux 6.1',
@@ -105,7 +104,6 @@ export const PLATFORMS: readonly Platform[] = [
     works: 'unknown',
     because: 'builds with Linux 5.4 and 5.10 lack `nf_tables`, and those with 5.15 have not been checked',
     evidence: 'only read',
-    source: CONFIG_COLLECTION,
   },
   {
     name: 'GKE with Container-Optimized OS',
@@ -113,7 +111,6 @@ export const PLATFORMS: readonly Platform[] = [
     works: 'yes',
     evidence: SAME_MODULES,
     notes: 'The kernel lacks the `nft_fib_*` modules. No kernel configuration newer than Linux 6.1.85 was found.',
-    source: CONFIG_COLLECTION,
   },
   {
     name: 'GKE with Ubuntu',
@@ -121,7 +118,7 @@ export const PLATFORMS: readonly Platform[] = [
     works: 'yes',
     evidence: 'only read',
     notes: `On Linux 5.15, ${SIDECAR_OPTION}.`,
-    source: `${CONFIG_COLLECTION}, which has Ubuntu's \`gcp\` kernels but not its \`gke\` kernels`,
+    // Source: the collection, which has Ubuntu's `gcp` kernels but not its `gke` kernels
   },
   {
     name: 'EKS Fargate',
@@ -129,8 +126,7 @@ export const PLATFORMS: readonly Platform[] = [
     works: 'no',
     because: 'it does not run DaemonSets',
     evidence: 'only read',
-    notes: "The chart schedules gateways only on the cluster's other nodes.",
-    source: "other charts' node affinities",
+    // Source: other charts' node affinities
   },
   {
     name: 'EKS with Amazon Linux 2',
@@ -138,14 +134,12 @@ export const PLATFORMS: readonly Platform[] = [
     works: 'yes',
     evidence: 'only read',
     notes: `On its Linux 5.10, ${SIDECAR_OPTION}.`,
-    source: CONFIG_COLLECTION,
   },
   {
     name: 'EKS with Amazon Linux 2023',
     match: { kernelVersion: /\.amzn2023\./ },
     works: 'yes',
     evidence: 'only read',
-    source: CONFIG_COLLECTION,
   },
   {
     name: 'EKS with Bottlerocket',
@@ -153,7 +147,7 @@ export const PLATFORMS: readonly Platform[] = [
     works: 'yes',
     evidence: 'only read',
     notes: "Only the kernel's configuration was checked, not the SELinux policy.",
-    source: 'bottlerocket-kernel-kit 068c7b4 (Linux 6.12)',
+    // Source: bottlerocket-kernel-kit 068c7b4 (Linux 6.12)
   },
   {
     name: 'AKS or Azure VMs with Ubuntu',
@@ -161,7 +155,6 @@ export const PLATFORMS: readonly Platform[] = [
     works: 'yes',
     evidence: 'only read',
     notes: `On Ubuntu 22.04 (Linux 5.15), ${SIDECAR_OPTION}.`,
-    source: CONFIG_COLLECTION,
   },
   {
     name: 'AKS with Azure Linux 2 (CBL-Mariner)',
@@ -169,8 +162,6 @@ export const PLATFORMS: readonly Platform[] = [
     works: 'no',
     because: LACKS_OBJREF,
     evidence: 'only read',
-    notes: 'Use Azure Linux 3 or Ubuntu.',
-    source: CONFIG_COLLECTION,
   },
   {
     name: 'AKS with Azure Linux 3',
@@ -178,7 +169,7 @@ export const PLATFORMS: readonly Platform[] = [
     works: 'yes',
     evidence: SAME_MODULES,
     notes: 'Lacks `nft_socket` and `nft_fib_inet` on amd64.',
-    source: 'microsoft/azurelinux: `SPECS/kernel/config`',
+    // Source: microsoft/azurelinux: `SPECS/kernel/config`
   },
   {
     name: 'Virtual Kubelet',
@@ -186,8 +177,7 @@ export const PLATFORMS: readonly Platform[] = [
     works: 'no',
     because: 'a virtual node cannot run a gateway',
     evidence: 'only read',
-    notes: "This includes AKS virtual nodes. The chart schedules gateways only on the cluster's other nodes.",
-    source: "other charts' node affinities",
+    // Source: other charts' node affinities
   },
   {
     name: 'OpenShift (RHCOS) or RHEL 9',
@@ -196,7 +186,7 @@ export const PLATFORMS: readonly Platform[] = [
     evidence: 'only read',
     notes:
       'See [the SCCs](#other-cluster-components). The kernel is Linux 5.14, so [sidecars may need an option](sidecars.md#linux-before-517).',
-    source: `${CONFIG_COLLECTION} (RHEL 9.2)`,
+    // Source: the collection (RHEL 9.2)
   },
   {
     name: 'Flatcar',
@@ -204,8 +194,7 @@ export const PLATFORMS: readonly Platform[] = [
     works: 'no',
     because: 'its kernel lacks `nft_tproxy`',
     evidence: 'only read',
-    notes: "[iptables' TPROXY is no substitute](../design/kernel.md#kernels-without-nft_tproxy).",
-    source: 'flatcar/scripts (stable 4593)',
+    // Source: flatcar/scripts (stable 4593)
   },
   {
     name: 'Photon OS before Linux 6.2',
@@ -213,7 +202,7 @@ export const PLATFORMS: readonly Platform[] = [
     works: 'no',
     because: LACKS_OBJREF,
     evidence: 'only read',
-    source: `${CONFIG_COLLECTION} (Photon OS 4 with Linux 5.10.61, and 5 with 6.1.10)`,
+    // Source: the collection (Photon OS 4 with Linux 5.10.61, and 5 with 6.1.10)
   },
   {
     name: 'Talos before 1.7',
@@ -221,7 +210,7 @@ export const PLATFORMS: readonly Platform[] = [
     works: 'no',
     because: 'its kernel lacks `nft_tproxy`',
     evidence: 'only read',
-    source: TALOS_CONFIG,
+    // Source: siderolabs/pkgs: `kernel/build/config-amd64`
   },
   {
     name: 'Talos 1.7 to 1.13.7',
@@ -229,7 +218,7 @@ export const PLATFORMS: readonly Platform[] = [
     works: 'yes',
     evidence: SAME_MODULES,
     notes: `Lacks \`nft_socket\`. ${TALOS_POD_SECURITY}`,
-    source: TALOS_CONFIG,
+    // Source: siderolabs/pkgs: `kernel/build/config-amd64`
   },
   {
     name: 'Talos 1.13.8 or later',
@@ -237,7 +226,7 @@ export const PLATFORMS: readonly Platform[] = [
     works: 'yes',
     evidence: 'only read',
     notes: TALOS_POD_SECURITY,
-    source: TALOS_CONFIG,
+    // Source: siderolabs/pkgs: `kernel/build/config-amd64`
   },
   {
     name: 'Debian',
@@ -245,7 +234,7 @@ export const PLATFORMS: readonly Platform[] = [
     works: 'yes',
     evidence: 'run',
     notes: `Debian 11, 12 and 13 (Linux 5.10, 6.1 and 6.12). On Debian 11, ${SIDECAR_OPTION}.`,
-    source: '`npm run ci:long -- kernels`',
+    // Source: `npm run ci:long -- kernels`
   },
   {
     name: 'Ubuntu',
@@ -253,7 +242,6 @@ export const PLATFORMS: readonly Platform[] = [
     works: 'yes',
     evidence: 'only read',
     notes: `22.04 and 24.04, with a \`generic\`, \`aws\` or \`gcp\` kernel. On Linux 5.15, ${SIDECAR_OPTION}.`,
-    source: CONFIG_COLLECTION,
   },
   {
     name: 'Docker Desktop with a LinuxKit kernel (macOS)',
@@ -262,7 +250,7 @@ export const PLATFORMS: readonly Platform[] = [
     because:
       "Docker Desktop's kernel configuration is only partly known. Upstream LinuxKit lacks `nft_numgen`, which a fence needs to start at `observe`",
     evidence: 'only read',
-    source: 'linuxkit/linuxkit 3bf33c3',
+    // Source: linuxkit/linuxkit 3bf33c3
   },
   {
     name: 'WSL2 before Linux 6.6',
@@ -277,7 +265,7 @@ export const PLATFORMS: readonly Platform[] = [
     works: 'yes',
     evidence: SAME_MODULES,
     notes: 'Lacks `nft_socket`. Older builds also lack `nft_fib_inet`.',
-    source: 'microsoft/WSL2-Linux-Kernel 0349083',
+    // Source: microsoft/WSL2-Linux-Kernel 0349083
   },
   {
     name: 'k3s or k3d',
@@ -286,7 +274,7 @@ export const PLATFORMS: readonly Platform[] = [
     because: SHARES_KERNEL,
     evidence: 'only read',
     notes: "The chart's default directories match those of k3s. See also [k3d](#other-cluster-components).",
-    source: 'k3s: `install.sh`; k3d 46f3480d',
+    // Source: k3s: `install.sh`; k3d 46f3480d
   },
   {
     name: 'kind',
@@ -295,7 +283,7 @@ export const PLATFORMS: readonly Platform[] = [
     because: SHARES_KERNEL,
     evidence: 'only read',
     notes: 'Its nodes report Debian or Ubuntu as their OS image, but that does not identify the kernel.',
-    source: 'published output of `kubectl get nodes -o wide`',
+    // Source: published output of `kubectl get nodes -o wide`
   },
   {
     name: 'minikube',
@@ -305,7 +293,7 @@ export const PLATFORMS: readonly Platform[] = [
     evidence: 'only read',
     notes:
       "The kernel of minikube's own VM has not been checked. With the Docker runtime, [set `netnsDir`](#other-cluster-components).",
-    source: 'published output of `kubectl get nodes -o wide`',
+    // Source: published output of `kubectl get nodes -o wide`
   },
   OLD_KERNEL,
   ANY_OTHER,
