@@ -62,9 +62,9 @@ const CHART_VALUES: readonly ChartValue[] = [
   },
 ];
 
-/** No release of these apps has a setting for the cluster label. */
+/** A pod's labels do not reliably show its app's version, so a row applies until the app sends a cluster label. */
 const APPS_WITHOUT_SETTING: readonly { readonly selector: string; readonly app: string }[] = [
-  { selector: `${NAME}=cortex`, app: 'Cortex' },
+  { selector: `${NAME}=cortex`, app: 'Cortex up to 1.21' },
   { selector: 'app=weaviate', app: 'Weaviate' },
 ];
 
@@ -81,7 +81,7 @@ export function labelChangeOf(label: string, pods: PodLabels): LabelChange {
   const [row] = rows;
   // One chart's value would miss the members of another chart.
   if (row === undefined || rows.size > 1) {
-    const text = `Set the cluster label ${label} in every member, with memberlist.cluster_label (Tempo, Loki, Mimir, Pyroscope), --cluster.label (Alertmanager) or ha_label (Grafana). Cortex and Weaviate have no such setting. For chart values, see docs/operate/labels.md.`;
+    const text = `Set the cluster label ${label} in every member, with memberlist.cluster_label (Tempo, Loki, Mimir, Pyroscope), --cluster.label (Alertmanager) or ha_label (Grafana). Weaviate, and Cortex up to 1.21, have no such setting. For chart values, see docs/operate/labels.md.`;
     return { label, text };
   }
   const text = sentences(`Set this value in the Helm chart ${row.chart}.`, row.note ?? false);

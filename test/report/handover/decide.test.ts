@@ -54,7 +54,7 @@ t.test('the change is a value of the chart, which the manual lists too', async (
 
 t.test('no setting is offered that an app does not have', async (t) => {
   for (const [labels, summary] of [
-    [{ [NAME]: 'cortex' }, /Cortex cannot/],
+    [{ [NAME]: 'cortex' }, /Cortex up to 1\.21 cannot/],
     [{ app: 'weaviate' }, /Weaviate cannot/],
   ] as const) {
     const handover = decide([UNLABELLED], { podLabels: [{ [NAME]: 'mimir' }, labels] });
