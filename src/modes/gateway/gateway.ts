@@ -170,13 +170,11 @@ export function createGateway(options: GatewayOptions): Gateway {
     }
     const plan = (pod: Pod, origin: PodOrigin): CachedMember => {
       const namespaceAnnotations = annotations.get(pod.namespace) ?? NO_ANNOTATIONS;
-      const olderGateway = otherGateways?.ofEarlierRevision;
       const known = membersByUid.get(pod.uid);
       const facts = {
         pod,
         origin: withSiblingPorts(pod, origin, known?.origin),
         namespaceAnnotations,
-        olderGateway,
         isOff,
       };
       return planMember(facts, specs, options, movedPods, known);
@@ -331,7 +329,7 @@ function netnsToGuard({ desired }: PodReconciler): string | undefined {
  * require planning its whole Helm release again.
  */
 function planMember(
-  { pod: apiPod, origin, namespaceAnnotations, olderGateway, isOff }: PodFacts & { readonly origin: PodOrigin },
+  { pod: apiPod, origin, namespaceAnnotations, isOff }: PodFacts & { readonly origin: PodOrigin },
   {
     specOf,
     specsOf,
@@ -348,14 +346,13 @@ function planMember(
     before?.apiPod === apiPod &&
     before.settings === settings &&
     before.namespaceAnnotations === namespaceAnnotations &&
-    before.olderGateway === olderGateway &&
     before.isOff === isOff &&
     (before.plan.ringOverLimit === undefined || !ringLimits.hasCapacityFor(apiPod, before.plan.ringOverLimit)) &&
     before.specs === specsOf(before.plan);
   if (isSame && isDeepStrictEqual(before.pod.addresses, addresses) && isDeepStrictEqual(before.origin, origin))
     return before;
   const pod = { ...apiPod, addresses };
-  const facts = { pod, namespaceAnnotations, origin, olderGateway, isOff };
+  const facts = { pod, namespaceAnnotations, origin, isOff };
   const own = planPod(facts, settings, specOf, options.isCoordinated === true, ringLimits);
   const plan = pod.node === options.node ? own : sharedPlan(own);
   return { ...facts, apiPod, plan, settings, specs: specsOf(plan), rings: plan.rings ?? before?.rings };

@@ -55,10 +55,8 @@ export class OpenPorts {
   #checkPod({ pod, namespaceAnnotations, plan, file }: FencedPod, nowMs: number): PortCheck {
     const last = this.#pods.get(pod.uid);
     if (last?.plan === plan && nowMs - last.atMs < OPEN_PORTS_CHECK_MS) return last;
-    const { rings = [], suspendedRings = [] } = plan;
-    const open = uncoveredPorts(pod, [...rings, ...suspendedRings]).filter(
-      ({ port }) => last?.open.has(port) || this.#listens(file, port),
-    );
+    const { rings = [] } = plan;
+    const open = uncoveredPorts(pod, rings).filter(({ port }) => last?.open.has(port) || this.#listens(file, port));
     const unfenced = open.map((uncovered) => ({
       ring: rings[0]?.cluster ?? '',
       pod: qualifiedName(pod),

@@ -75,10 +75,7 @@ export interface OtherGateways {
    * is in progress. The API server lists such a gateway's pod a few seconds before the gateway fences anything.
    */
   readonly ofEarlierRelease?: string | undefined;
-  /**
-   * A gateway of an earlier Ringfence release. It either has no table of known apps (KNOWN_APPS) or lacks the newest
-   * entries in that table. It also does not support the annotation `extra-ports`.
-   */
+  /** A gateway that lacks the newest entries of KNOWN_APPS, as during an upgrade or a rollback. */
   readonly ofEarlierRevision?: string | undefined;
 }
 

@@ -60,8 +60,6 @@ export interface PodFacts {
   /** The Ringfence annotations of the pod's namespace, without their prefix. */
   readonly namespaceAnnotations: Readonly<Record<string, string>>;
   readonly origin?: PodOrigin;
-  /** The `namespace/name` of a running gateway that has an earlier revision of the KNOWN_APPS table. */
-  readonly olderGateway?: string | undefined;
   readonly isOff?: true | undefined;
   /** The service mesh settings of the pod's namespace. Only `forecastPod` uses them. */
   readonly namespaceMesh?: MeshSettings | undefined;
@@ -145,9 +143,11 @@ export function planPod(
   };
   if (pod.finished) return skip('has finished', false, []);
   const annotations = parseAnnotations(pod.annotations, namespaceAnnotations);
-  const { candidateRings, suspendedRings } = wantedRings(known, annotations, gateway);
-  const suspended = suspendedRings.length > 0 && { suspendedRings };
-  if (origin.whySkipped !== undefined) return { ...skip(origin.whySkipped, false, []), ...suspended };
+  const candidateRings = wantedRings(known, annotations, gateway);
+  if (origin.whySkipped !== undefined) {
+    const suspendedRings = origin.isSuspended && !('why' in candidateRings) ? candidateRings : [];
+    return { ...skip(origin.whySkipped, false, []), ...(suspendedRings.length > 0 && { suspendedRings }) };
+  }
   const {
     rings: allowed,
     refusal,
@@ -182,10 +182,6 @@ export function planPod(
   const warnings = [
     ...memberships.flatMap(labelWarnings),
     ...annotations.errors.values(),
-    ...suspendedRings.map(
-      ({ port }) =>
-        `has no fence on port ${port} while the gateway ${known.olderGateway} is running, because that gateway has an older Ringfence version`,
-    ),
     ...(refusal === undefined ? [] : [refusal]),
     ...(specConflict === undefined
       ? []
@@ -211,7 +207,6 @@ export function planPod(
     isStageAnnotated: annotations.values.stage !== undefined && configs.some(({ ownStage }) => ownStage !== undefined),
     ...(specConflict && { specConflict }),
     ...waiting,
-    ...suspended,
     skipped: undefined,
     warnings,
   };
@@ -234,22 +229,13 @@ export function forecastPod(known: PodFacts, gateway: GatewayFile): PodPlan {
     : { ...plan, fences: [], skipped: { why, isMisconfigured: false } };
 }
 
-/**
- * Returns the rings that the pod should be in. A gateway of an earlier Ringfence release may not recognise a ring, and
- * then runs no fences for it. Above `accept`, the fences on other nodes would cut off the members on that gateway's
- * node. So while such a gateway runs, no node fences the ring, and it is returned in `suspendedRings`.
- */
 function wantedRings(
   known: PodFacts,
   annotations: PodAnnotations,
   gateway: GatewayFile,
-): { readonly candidateRings: readonly Membership[] | Failure; readonly suspendedRings: readonly Membership[] } {
+): readonly Membership[] | Failure {
   const own = ownRingsOf(known, annotations, gateway);
-  if ('why' in own) return { candidateRings: own, suspendedRings: [] };
-  const extra = extraRings(known.pod, annotations.values, own, gateway.rings);
-  if (known.origin?.isSuspended) return { candidateRings: [], suspendedRings: [...own, ...extra] };
-  if (known.olderGateway !== undefined) return { candidateRings: own, suspendedRings: extra };
-  return { candidateRings: [...own, ...extra], suspendedRings: [] };
+  return 'why' in own ? own : [...own, ...extraRings(known.pod, annotations.values, own, gateway.rings)];
 }
 
 function ownRingsOf(

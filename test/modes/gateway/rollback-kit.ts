@@ -23,12 +23,16 @@ export const PODS: readonly Pod[] = [
   bitnamiTempoPod({ name: 'selected', labels: { ...MEMBER, 'app.kubernetes.io/instance': 'old' } }),
 ].map(podOf);
 
-/** The fences that 0.1.0 gives these pods too, as `POD RING`. */
-export const OLD_FENCES = ['alertmanager alertmanager.main.default', 'cortex metrics.default', 'selected old.default'];
+/** The fences that the previous revision of KNOWN_APPS gives these pods too, as `POD RING`. */
+export const OLD_FENCES = [
+  'alertmanager alertmanager.main.default',
+  'cortex metrics.default',
+  'cortex:9094 port-9094.metrics.default',
+  'selected old.default',
+];
 export const NEW_FENCES = [
   'bitnami grafana-tempo.traces.default',
   'bitnami-sibling grafana-tempo.traces.default',
-  'cortex:9094 port-9094.metrics.default',
   'jsonnet tempo.gossip-ring.default',
   'jsonnet-labelled tempo.gossip-ring.default',
 ];

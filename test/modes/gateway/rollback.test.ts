@@ -12,19 +12,13 @@ import { ALL_FENCES, NEW_FENCES, OLD_FENCES, start, textsOf } from './rollback-k
 const OLDER = { ofEarlierRevision: 'ringfence/old' };
 
 t.test('during the upgrade the old rings keep their fences, and the new ones start at observe after it', async (t) => {
-  const { fencesBeside, fences, states, view } = start(t, 'observe');
+  const { fencesBeside, fences, states } = start(t, 'observe');
   t.strictSame(await fencesBeside(OLDER), OLD_FENCES);
   matches(
     t,
     states().filter((one) => one.startsWith('default/bitnami ')),
     [/while the gateway ringfence\/old runs an earlier release/],
   );
-  matches(
-    t,
-    view.pods().flatMap(({ faults }) => faults),
-    [/^has no fence on port 9094 while the gateway ringfence\/old/],
-  );
-  t.strictSame(view.unfencedPorts(), [], 'it does not ask for an annotation that is there');
   t.strictSame(await fencesBeside({}), ALL_FENCES);
   for (const { config } of fences)
     if (NEW_FENCES.includes(textsOf([config]).join()))
@@ -36,8 +30,6 @@ t.test('when a rollback begins, the new rings lose all their rules at once, and 
   t.strictSame(await fencesBeside({}), ALL_FENCES);
   t.strictSame(await fencesBeside(OLDER), OLD_FENCES);
   t.strictSame(done.filter((what) => !what.startsWith('refresh')).sort(), [
-    'leave cortex',
-    'open cortex metrics.default',
     'remove bitnami',
     'remove bitnami-sibling',
     'remove jsonnet',
@@ -54,7 +46,7 @@ t.test('when a rollback begins, the new rings lose all their rules at once, and 
 t.test('the GossipRing of such a ring forgets its stage, unlike that of a ring that is scaled to zero', async (t) => {
   const { fencesBeside, gateway } = start(t, 'enforce');
   await fencesBeside(OLDER);
-  const names = ['grafana-tempo.traces.default', 'port-9094.metrics.default', 'empty.default'];
+  const names = ['grafana-tempo.traces.default', 'empty.default'];
   const status = { installation: 'i', observedGeneration: 1, conditions: [], stages: ['enforce'] };
   const objects = names.map(
     (name) =>
@@ -91,7 +83,6 @@ t.test('the GossipRing of such a ring forgets its stage, unlike that of a ring t
     t,
     names.map((name) => written.get(name)),
     [
-      { verdict: 'NoPods', stages: undefined },
       { verdict: 'NoPods', stages: undefined },
       { verdict: 'NoPods', stages: ['enforce'] },
     ],
