@@ -120,10 +120,6 @@ interface StageRefusal {
   readonly final: boolean;
 }
 
-/**
- * The refusal that a fence gives while it does not know its stage yet. Do not reword it: earlier Ringfence releases do
- * not know the code `starting`, and recognise this refusal by its exact text.
- */
 export const STARTING_WHY =
   'the stage is not known yet: once the app gossips, the fences of the first peers are asked; force sets it now';
 

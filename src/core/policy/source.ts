@@ -21,17 +21,11 @@ export interface PodResolver {
 }
 
 /**
- * Do not reword this prefix. The commands of earlier Ringfence releases use it to recognise a pod source in the admin
- * API.
- */
-const PODS_OF = 'pods of ';
-
-/**
  * Returns the name that messages and the admin API use for a source. The name of a pod source contains a space, so it
  * never equals a DNS name.
  */
 export function sourceText({ kind, name }: Source): string {
-  return kind === 'pods' ? `${PODS_OF}${name}` : name;
+  return kind === 'pods' ? `pods of ${name}` : name;
 }
 
 /**

@@ -14,10 +14,9 @@ import type { ProcessState } from './state.ts';
  */
 export type WriteToken = string | { valid(): readonly string[] };
 
-/** Do not reword the error. Earlier Ringfence releases neither send nor read `code`, and compare this exact text. */
 const WRONG_TOKEN = { error: 'wrong token', code: 'wrong_token' } as const;
 
-/** Do not reword this error. Fences of Ringfence 0.1.0 send it without a code, so clients recognise it by its text. */
+/** Do not reword this error. It has no code, so clients recognise it by its text. */
 export const NO_TOKEN_CONFIGURED = 'no write token is configured';
 
 const TOKEN_REQUIRED = {
@@ -41,8 +40,8 @@ const MESH_SOURCE = /^(::ffff:)?127\.0\.0\.6$/i;
 
 /** Whether a parsed response is the "wrong token" refusal, after which a client tries its next token. */
 export function isWrongToken(answer: unknown): boolean {
-  const { code, error } = (answer ?? {}) as Readonly<Record<string, unknown>>;
-  return code === WRONG_TOKEN.code || error === WRONG_TOKEN.error;
+  const { code } = (answer ?? {}) as Readonly<Record<string, unknown>>;
+  return code === WRONG_TOKEN.code;
 }
 
 /** The tokens that are valid now, the newest first. */

@@ -160,10 +160,7 @@ interface RequestBody {
   readonly label: string | undefined;
   readonly stage: Stage;
   readonly force: boolean;
-  /**
-   * Whether this is a dry run. Earlier Ringfence releases refuse a body with this key, so they cannot mistake a dry run
-   * for a real change.
-   */
+  /** Whether this is a dry run. */
   readonly check: boolean;
 }
 
@@ -173,8 +170,6 @@ function readRequest({ body }: AdminRequest): RequestBody | string {
   if (value === undefined) return 'the body is not JSON';
   if (!isRecord(value)) return 'the body must be a JSON object';
   for (const key of Object.keys(value)) {
-    // Do not reword the prefix "the body may hold". `stage --fleet` uses it to recognise a Ringfence release that does
-    // not support `check`.
     if (!['fence', 'label', 'stage', 'force', 'check'].includes(key))
       return 'the body may hold fence, label, stage, force and check only';
   }

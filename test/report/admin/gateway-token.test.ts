@@ -151,12 +151,11 @@ t.test('a gateway with a fixed token is understood both ways, until that token e
   for (const talk of pairs) t.strictSame(await talk(), ['its gateway refused the request: wrong token', 'wrong token']);
 });
 
-t.test("the next token is tried after the code wrong_token, or an earlier release's words for it", async (t) => {
+t.test('the next token is tried after the code wrong_token', async (t) => {
   const token = { valid: () => ['second', 'first'] };
   // Each token has two signatures: ours, and that of 0.4.0.
   for (const [refusal, tries] of [
     [{ error: 'other words', code: 'wrong_token' }, 4],
-    [{ error: 'wrong token' }, 4],
     [{ error: 'the signature is too old' }, 1],
   ] as const) {
     const paths: unknown[] = [];

@@ -1,6 +1,5 @@
 /** A stage change that the fences have checked but not applied. `--dry-run` and `--wait` use it. */
 import type { Refusal } from '../../../base/terminal/print.ts';
-import { STARTING_WHY } from '../../../control/adoption/stage-guard.ts';
 import type { FenceResult } from '../../../control/api/stage-change.ts';
 import { STAGES, type Stage } from '../../../core/policy/stage.ts';
 
@@ -24,8 +23,8 @@ export interface CheckedStep {
 export type CheckStep = (stage: Stage) => Promise<CheckedStep>;
 
 /** Whether the fence does not know its stage yet. Such a fence will adopt the ring's stage. */
-export function isStarting({ code, error }: FenceResult): boolean {
-  return code === 'starting' || error === STARTING_WHY;
+export function isStarting({ code }: FenceResult): boolean {
+  return code === 'starting';
 }
 
 export function stagesOf({ fences }: Pick<CheckedStep, 'fences'>): readonly Stage[] {

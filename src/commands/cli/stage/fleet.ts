@@ -143,10 +143,7 @@ export async function checkFleet(stage: Stage, flags: FleetFlags, timeMs: number
   return { fences, reasons: resultLines(results, false), refusal: refusalOf(stage, results, there), take };
 }
 
-/**
- * Prints the successes, and throws a Refusal that lists any failures. Keep the form `FAILED  NAME ADDRESS: WHY`, which
- * the kubectl plugin of 0.3.0 parses.
- */
+/** Prints the successes, and throws a Refusal that lists any failures. */
 function printChange(flags: FleetFlags, change: FleetChange, there: Text, remarks: readonly Block[]): number {
   if (flags.json === true) {
     process.stdout.write(`${JSON.stringify(change, null, 2)}\n`);

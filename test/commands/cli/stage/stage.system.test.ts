@@ -157,16 +157,13 @@ t.test('a listed pod must confirm, whatever gossip says about it', async (t) => 
   matches(t, await ringfence([...OPEN, ...admin, '--json', '--dry-run']), { code: 64 });
 });
 
-t.test('a fence that is starting is known by its code, and one of an earlier release by its words', async (t) => {
-  const released =
-    'the stage is not known yet: once the app gossips, the fences of the first peers are asked; force sets it now';
-  for (const said of [{ why: 'other words', code: 'starting' }, { why: released }] as const) {
-    const port = await freePort();
-    const request = async () => ({ ok: false, from: 'observe', step: undefined, final: false, ...said }) as const;
-    await listen(t, 1, port, asked([['b-1', 2]]));
-    await listen(t, 2, port, changed(fenceOf('b-1'), { adoption: { machine: { request } } }));
-    matches(t, await openAll(t, port), { code: 0, stdout: /b-1 127.0.0.2: its app has not gossiped yet/ });
-  }
+t.test('a fence that is starting is known by its code', async (t) => {
+  const port = await freePort();
+  const request = async () =>
+    ({ ok: false, from: 'observe', step: undefined, final: false, why: 'other words', code: 'starting' }) as const;
+  await listen(t, 1, port, asked([['b-1', 2]]));
+  await listen(t, 2, port, changed(fenceOf('b-1'), { adoption: { machine: { request } } }));
+  matches(t, await openAll(t, port), { code: 0, stdout: /b-1 127.0.0.2: its app has not gossiped yet/ });
 });
 
 t.test('an app that speaks otherwise than the wire: accept is as open as its fence can be', async (t) => {
