@@ -23,7 +23,7 @@ import { lastOrderSchema, objectionSchema, readinessSchema } from './steps.ts';
 const briefFenceSchema = peerFenceSchema.extend({
   name: essentialString,
   cluster: string,
-  /** Identifies the ring in a stage request. Releases that omit it use `label`. */
+  /** Identifies the ring in a stage request. */
   ringKey: optionalString,
   origin: string,
   since: timestamp,

@@ -170,12 +170,8 @@ function unlistedMemberAt(address: string): FleetMember {
   };
 }
 
-/**
- * Returns the key that identifies a fence's ring in a stage request. Older Ringfence releases use the cluster label as
- * the key. Throws a CliError if the response does not identify the ring.
- */
+/** Returns the key that identifies a fence's ring in a stage request. Throws a CliError if the response lacks it. */
 export function requestKeyOf(fence: BriefFence): string {
-  const evidence = evidenceOf(fence, ['ringKey', 'label']);
-  if (evidence === undefined) throw invalidAdoption();
-  return evidence.ringKey ?? evidence.label;
+  if (fence.ringKey === undefined) throw invalidAdoption();
+  return fence.ringKey;
 }

@@ -66,7 +66,7 @@ const FUNCTIONS = `
     const rings = [...new Set(fences.map((fence) => fence.cluster))].map((name) => {
       const all = fences.filter((fence) => fence.cluster === name);
       const isLowered = all.every(({ stage, origin }) => stage === 'observe' && origin === 'api');
-      return { name, key: all[0].ringKey ?? all[0].label, isLowered };
+      return { name, key: all[0].ringKey, isLowered };
     });
     return { node, isOff, rings };
   }
