@@ -87,7 +87,7 @@ export interface FenceIdentity {
 
 export function composeIdentity(parts: Parts, adoption: AdoptionParts): FenceIdentity {
   const { context, settings } = parts;
-  const { clock, adminPort, pods, podRecords } = parts.env;
+  const { clock, adminPort, podRecords } = parts.env;
   const { gossip } = parts.inspection;
   const { admission, evidence, probes, own, stage } = adoption;
   const { ownLabelMs } = parts.proofs;
@@ -115,7 +115,6 @@ export function composeIdentity(parts: Parts, adoption: AdoptionParts): FenceIde
     roster: (address) => parts.ring.leader.fencesAt(address),
     query: async (address) => (isStopped ? undefined : probes.queryAdmin(address)),
     accepts,
-    directory: pods,
     isOwnPod: (uid) => podRecords?.get(uid)?.rings.includes(settings.current.cluster) === true,
     onPodFound: (uid, address) => parts.env.onPodFound?.(uid, address),
     now: () => clock.now(),

@@ -3,7 +3,6 @@
  * only some seconds after the pod starts. In the meantime, the pod's fence can confirm the address.
  */
 
-import type { PodDirectory } from '../../core/gossip/merge/pod-directory.ts';
 import { AGE_UNKNOWN, type Claim, type PodRef } from '../../core/policy/allowances.ts';
 import type { FenceConfig } from '../../inputs/config/resolve.ts';
 import { type AdminAnswer, type AnsweredFence, fencesOfRing } from '../probe/fleet.ts';
@@ -18,7 +17,6 @@ export interface FenceClaimOptions {
   query(address: string): Promise<AdminAnswer | undefined>;
   /** Whether the claim is credible, given what the API server shows. */
   accepts(claim: Claim): Promise<boolean>;
-  readonly directory: Pick<PodDirectory, 'at'> | undefined;
   /** Whether the gateway lists the pod with this UID in the ring. */
   isOwnPod(uid: string): boolean;
   /** Called when the fence of such a pod has responded at the address. */
@@ -51,10 +49,9 @@ export async function findFenceClaim(address: string, options: FenceClaimOptions
 /** The roster keeps a fence for some seconds after its pod has lost the address, so its entries have no known age. */
 async function findRosterClaim(address: string, options: FenceClaimOptions): Promise<Claim | undefined> {
   const [fence] = fencesOfRing(options.roster(address), options.config());
-  if (fence === undefined) return undefined;
-  const claim = { address, holder: podOf(fence), asOfMs: AGE_UNKNOWN };
-  // The roster of an earlier release names no pod. Its entry may be about any pod that has had the address.
-  if (claim.holder === undefined && options.directory?.at(new Set([address])).length !== 0) return undefined;
+  const holder = fence && podOf(fence);
+  if (holder === undefined) return undefined;
+  const claim = { address, holder, asOfMs: AGE_UNKNOWN };
   return (await options.accepts(claim)) ? claim : undefined;
 }
 

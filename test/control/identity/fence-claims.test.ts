@@ -19,7 +19,6 @@ const claimWith = (options: object) =>
     roster: () => undefined,
     query: async () => undefined,
     accepts: async () => true,
-    directory: { at: () => [] },
     isOwnPod: () => false,
     onPodFound() {},
     now: () => NOW_MS,
@@ -37,10 +36,8 @@ t.test('the roster names the holder, and a refuted entry leads to a query', asyn
   });
 });
 
-t.test('the roster of an earlier release counts only at an address that no pod has had', async (t) => {
-  const roster = () => answer({});
-  t.strictSame(await claimWith({ roster }), { address: ADDRESS, holder: undefined, asOfMs: 0 });
-  t.equal(await claimWith({ roster, directory: { at: () => [{}] } }), undefined);
+t.test('a roster entry that names no pod proves nothing', async (t) => {
+  t.equal(await claimWith({ roster: () => answer({}) }), undefined);
 });
 
 t.test('a pod of another installation is never looked up by name', async (t) => {
