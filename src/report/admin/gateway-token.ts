@@ -127,9 +127,7 @@ export class GatewayToken {
     const replaced = { token: this.#current };
     this.#current = token;
     const former = [replaced, ...this.#former].filter((one) => one.token !== '' && one.token !== token);
-    // If there are too many previous tokens, drop the second oldest. Keep the oldest, because a gateway of an earlier
-    // Ringfence release knows only the token that it started with.
-    this.#former = former.length > FORMER_TOKENS_MAX ? former.toSpliced(-2, 1) : former;
+    this.#former = former.slice(0, FORMER_TOKENS_MAX);
     this.#share();
     clock.after(FORMER_TOKEN_LIFE_MS, () => {
       this.#former = this.#former.filter((one) => one !== replaced);

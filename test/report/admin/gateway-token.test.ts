@@ -75,7 +75,7 @@ t.test('former tokens are bounded in time and in number', async (t) => {
   const valid = validTokens(token);
   t.strictSame(
     [valid.length, valid[0], valid[1], valid.at(-1)],
-    [FORMER_TOKENS_MAX + 1, 'sync-19', 'sync-18', 'second'],
+    [FORMER_TOKENS_MAX + 1, 'sync-19', 'sync-18', `sync-${19 - FORMER_TOKENS_MAX}`],
   );
 });
 
