@@ -75,7 +75,6 @@ async function queryWithSigners([signer, ...others]: readonly Signer[], call: Ca
       asked.on('response', resolve).on('error', reject).on('close', reject).end(requestBody);
     });
     const body = (await readBody(response, REPORT_MAX_BYTES)) ?? '';
-    if (response.statusCode === 404) return 'its gateway runs an earlier release';
     if (response.statusCode !== 200) {
       const errorBody = parseErrorBody(body);
       if (isWrongToken(errorBody) && others.length > 0) return queryWithSigners(others, call);

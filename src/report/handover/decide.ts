@@ -160,9 +160,7 @@ function missingEvidence({ members, unreported }: HandoverFacts): string[] {
     (same) => `The label of ${namesOf(same)} cannot be checked, because ${same[0].whyUndetectable}.`,
   );
   if (unreported.length > 0) {
-    reasons.push(
-      `No report for ${nameList(unreported.toSorted())}. A fence is missing, does not respond, or runs an earlier release.`,
-    );
+    reasons.push(`No report for ${nameList(unreported.toSorted())}. A fence is missing or does not respond.`);
   } else if (members.every(({ isIdle }) => isIdle)) reasons.push('No member gossips.');
   return reasons;
 }
@@ -176,9 +174,7 @@ function unfinishedMembers({ otherLabel, unverified, unconfirmed, unknown }: Pro
     );
   }
   if (unconfirmed.length > 0) {
-    reasons.push(
-      `Label verification is not confirmed for ${namesOf(unconfirmed)}. An app is down or slow to respond, or its fence runs an earlier release.`,
-    );
+    reasons.push(`Label verification is not confirmed for ${namesOf(unconfirmed)}. An app is down or slow to respond.`);
   }
   if (unknown.length > 0) reasons.push(`No gossip has shown the label of ${namesOf(unknown)} yet.`);
   return reasons;

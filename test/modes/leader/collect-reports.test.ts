@@ -95,7 +95,7 @@ t.test('a gateway answers only a signed question, and the leader takes only a si
     /is not signed with the write token$/,
     'nor a report that is replayed',
   );
-  t.equal(await (await open())(), 'its gateway runs an earlier release');
+  matches(t, await (await open())(), /^its gateway refused the request: /);
   t.equal((await follower.handleReportRequest('{"nonce": 1}', TOKEN)).status, 400);
 });
 
