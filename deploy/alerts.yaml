@@ -244,7 +244,6 @@ groups:
                     * on (cluster, namespace, pod, job, instance, fence) group_left (ring)
                     group by (cluster, namespace, pod, job, instance, fence, ring) (ringfence_fences{fence!=""})
                 )
-                or ringfence_fences
               ) <= (
                 ringfence_app_up{fence=""}
                 or ringfence_app_up
@@ -274,7 +273,6 @@ groups:
                     * on (cluster, namespace, pod, job, instance, fence) group_left (ring)
                     group by (cluster, namespace, pod, job, instance, fence, ring) (ringfence_fences{fence!=""})
                 )
-                or ringfence_fences
               ) <= (
                 ringfence_app_up{fence=""}
                 or ringfence_app_up
@@ -306,7 +304,6 @@ groups:
                   * on (cluster, namespace, pod, job, instance, fence) group_left (ring)
                   group by (cluster, namespace, pod, job, instance, fence, ring) (ringfence_fences{fence!=""})
               )
-              or ringfence_fences
             ) > 0
             unless max by (cluster, ring) (ringfence_finding{code=~"merged"})
           ) * on (cluster, ring) group_left (ring_namespace) ring:ringfence_ring_info:group
@@ -318,7 +315,6 @@ groups:
                   * on (cluster, namespace, pod, job, instance, fence) group_left (ring)
                   group by (cluster, namespace, pod, job, instance, fence, ring) (ringfence_fences{fence!=""})
               )
-              or ringfence_fences
             ) > 0
             unless max by (cluster, ring) (ringfence_finding{code=~"merged"})
           )

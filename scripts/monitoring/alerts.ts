@@ -57,8 +57,7 @@ const webhooks = `last_over_time(ringfence_webhook_failures_total[${REMEMBERED}]
 
 const appsUp = block(withRing(EVERYWHERE, 'ringfence_app_up'));
 
-/** Earlier releases export no idle apps, so all of their fences count. */
-const fencesInUse = `ringfence_fences - ${block(withRing(EVERYWHERE, 'ringfence_app_idle'))}\nor ringfence_fences`;
+const fencesInUse = `ringfence_fences - ${block(withRing(EVERYWHERE, 'ringfence_app_idle'))}`;
 
 /** If no app of a ring gossips, its fences may guard the wrong port. So idle apps are exempt only while another app of the ring is up. */
 const onlyIdleAppsAreDown = `${block(fencesInUse)} <= ${appsUp}\nand on (${RING}) ${appsUp} > 0`;

@@ -34,9 +34,6 @@ const chosen = (metric: string): string => select(metric, SCOPE.cluster, SCOPE.r
 
 const FENCES = `sum by (${RING}) (${chosen('ringfence_fences')})`;
 
-/** Rings with a process of 0.2.0 or earlier. */
-const WITHOUT_SIGNALS = `group by (${RING}) (${chosen('ringfence_fences')} unless on (${TARGET}) ringfence_signal)`;
-
 const perRing: PerRing = (metric, matcher) => ringGauge(SCOPE, metric, matcher, RING);
 const gauge = (metric: RingGauge): string => ringGauge(SCOPE, metric);
 
@@ -90,7 +87,7 @@ const SIGNALS: readonly Panel[] = SIGNAL_NAMES.map((signal) =>
     answers: [
       { text: 'Bad', color: 'red', when: inState(SCOPE, signal, 'bad') },
       { text: 'Unknown', color: 'orange', when: `${inState(SCOPE, signal, 'unknown')} or ${unheard(SCOPE)}` },
-      { text: 'Good', color: 'green', when: `${inState(SCOPE, signal, 'good')} unless ${WITHOUT_SIGNALS}` },
+      { text: 'Good', color: 'green', when: inState(SCOPE, signal, 'good') },
       { text: 'Not measured', color: GREY, when: FENCES },
     ],
   }),
