@@ -113,7 +113,9 @@ function findCommit() {
   }
   if (!existsSync(`${root}.git`)) return 'unknown';
   const git = (...args) => spawnSync('git', ['--no-optional-locks', ...args], { cwd: root, encoding: 'utf8' });
-  const [head, changes] = [git('rev-parse', 'HEAD'), git('status', '--porcelain', '--untracked-files=normal')];
+  const head = git('rev-parse', 'HEAD');
+  // While npm packs, the links in deploy/ are copies (deploy-links.mjs).
+  const changes = git('status', '--porcelain', '--untracked-files=normal', '--', ':(exclude,glob)deploy/*.*');
   if (head.status !== 0 || changes.status !== 0) return 'unknown';
   return `${head.stdout.trim()}${changes.stdout === '' ? '' : '-dirty'}`;
 }

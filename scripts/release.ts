@@ -64,6 +64,7 @@ function release(): void {
   npm('ci', '--omit=dev', '--omit=optional', '--no-audit', '--no-fund');
   run(SOURCE, process.execPath, ['scripts/build.mjs'], { RINGFENCE_COMMIT: commit });
   const packages = shippedPackages(SOURCE);
+  run(SOURCE, process.execPath, ['scripts/deploy-links.mjs']);
   // npm prints the name of the archive, and gives every file in it the same fixed time.
   const archive = npm('pack', `--pack-destination=${OUTPUT}`, '--json=false');
   copyFileSync(join(SOURCE, 'LICENSE'), join(CHART, 'LICENSE'));

@@ -50,6 +50,8 @@ if (isPrepare && !hasBundler) {
     end(0, 'not built, because the development packages were left out: `npm start` installs them');
   }
 }
+// npm packs its temporary clone without running `prepack`.
+if (isPrepare && env._PACOTE_NO_PREPARE_) run(process.execPath, ['scripts/deploy-links.mjs']);
 
 const installed = installedPackages(root);
 // `npm ci` empties node_modules, so a smaller installation would remove a developer's test tools.

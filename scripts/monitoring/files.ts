@@ -1,4 +1,4 @@
-/** The dashboard, the alerts and the page of findings as files. The chart has copies, because Helm reads no file outside of it. */
+/** The dashboard, the alerts and the page of findings as files. Those in deploy/ are links into the chart. */
 
 import { stringify } from 'yaml';
 import { ruleGroups } from './alerts.ts';
@@ -13,16 +13,10 @@ function ruleFile(rules: object, page: string): string {
 
 /** Each text by its path in the repository. */
 export function monitoringFiles(): Readonly<Record<string, string>> {
-  const alerts = ruleFile(ruleGroups(), 'alerts.md');
-  const shortAlerts = ruleFile(shortRuleGroups(), 'health.md');
-  const dashboard = `${JSON.stringify(DASHBOARD, null, 2)}\n`;
   return {
     'docs/oncall/findings.md': findingsPage(),
-    'deploy/alerts.yaml': alerts,
-    'deploy/alerts-short.yaml': shortAlerts,
-    'deploy/dashboard.json': dashboard,
-    'deploy/chart/files/alerts.yaml': alerts,
-    'deploy/chart/files/alerts-short.yaml': shortAlerts,
-    'deploy/chart/files/dashboard.json': dashboard,
+    'deploy/chart/files/alerts.yaml': ruleFile(ruleGroups(), 'alerts.md'),
+    'deploy/chart/files/alerts-short.yaml': ruleFile(shortRuleGroups(), 'health.md'),
+    'deploy/chart/files/dashboard.json': `${JSON.stringify(DASHBOARD, null, 2)}\n`,
   };
 }

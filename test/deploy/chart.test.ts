@@ -1,5 +1,5 @@
 /** The chart fits the program. What needs Helm is in test/kubernetes/rig. */
-import { readFileSync } from 'node:fs';
+import { readFileSync, readlinkSync } from 'node:fs';
 import t from 'tap';
 import { parse, stringify } from 'yaml';
 import { renderChartSchema, renderLiveSettings, renderMemberSelectors } from '../../scripts/chart-schema.ts';
@@ -22,12 +22,15 @@ t.test('the schema of its values has the settings of the program: npm run docs',
   );
 });
 
-t.test(
-  'the dashboard and the alerts, in it and beside it, are those of scripts/monitoring: npm run docs',
-  async (t) => {
-    for (const [path, text] of Object.entries(monitoringFiles())) t.equal(readFileSync(path, 'utf8'), text, path);
-  },
-);
+t.test('the dashboard and the alerts are those of scripts/monitoring: npm run docs', async (t) => {
+  for (const [path, text] of Object.entries(monitoringFiles())) t.equal(readFileSync(path, 'utf8'), text, path);
+});
+
+t.test('deploy/ links to them: node scripts/deploy-links.mjs --restore', async (t) => {
+  for (const name of ['alerts.yaml', 'alerts-short.yaml', 'dashboard.json']) {
+    t.equal(readlinkSync(`deploy/${name}`), `chart/files/${name}`);
+  }
+});
 
 t.test('it installs the version that it lies beside', async (t) => {
   const { version, appVersion } = parse(read('Chart.yaml'));

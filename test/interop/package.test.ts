@@ -70,6 +70,10 @@ t.test('the package', { skip: requireTools(['git']) }, async (t) => {
     matches(t, JSON.parse(run(top, entry, 'version', '--json')), { commit });
     const plugin = join(packed, '.bin/kubectl-ringfence');
     matches(t, run(top, plugin, '--help'), /^Usage: kubectl ringfence /, 'with the kubectl plugin');
+    for (const name of ['alerts.yaml', 'alerts-short.yaml', 'dashboard.json']) {
+      t.ok(existsSync(join(packed, 'ringfence/deploy', name)), name);
+    }
+    t.equal(run(checkout, 'git', 'status', '--porcelain', 'deploy'), '', 'the checkout has its links again');
     await quickStart(t, packed);
   });
 

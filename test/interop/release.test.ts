@@ -86,6 +86,12 @@ t.test('a release', { skip: requireTools(['git']) }, async (t) => {
     t.equal(stdout, 'Only in ringfence: LICENSE\n');
   });
 
+  t.test('has the alerts and the dashboard at their documented paths', async (t) => {
+    for (const name of ['alerts.yaml', 'alerts-short.yaml', 'dashboard.json']) {
+      t.equal(read(top, 'package/deploy', name), read('deploy/chart/files', name), name);
+    }
+  });
+
   t.test('shows the same packages to an audit, to a scanner and in its SBOM', async (t) => {
     const { components, dependencies } = JSON.parse(read(files, sbomFile)) as Sbom;
     const bundled = components.filter(({ scope }) => scope === 'required');

@@ -17,7 +17,7 @@ export function git(cwd: string, ...args: readonly string[]): string {
 /** Makes a repository with the files of this checkout as they are now, committed or not. Gives its commit. */
 export function commitCopy(repository: string): string {
   const files = git('.', 'ls-files', '--cached', '--others', '--exclude-standard', ':!test').split('\n');
-  for (const file of files.filter(existsSync)) cpSync(file, join(repository, file));
+  for (const file of files.filter(existsSync)) cpSync(file, join(repository, file), { verbatimSymlinks: true });
   git(repository, 'init');
   git(repository, 'add', '.');
   git(repository, 'commit', '-m', 'copy');
