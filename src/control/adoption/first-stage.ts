@@ -203,11 +203,10 @@ function storedState({ name, label }: FenceConfig, { stateFile, pod, reached }: 
   if (!pod.foundRunning || pod.ranWithoutRules) return undefined;
   // Ringfence may have been turned off and on while this gateway was down. The stored stage would cut the member off.
   if (reached === 'observe' && areFarApart([reached, stage])) return undefined;
-  // Earlier Ringfence releases do not fence a pod's additional gossip ports. Such a release may have run on this node
-  // since the stage was stored, which would have left the ring on the additional port without fences. Either of these
-  // signs suggests that it did:
+  // The ring on an additional port may have run without fences since the stage was stored, for example while its
+  // annotation was missing. Either of these signs suggests that it did:
   // - This gateway has already run fences for the pod, but none for this port.
-  // - The state file lacks the pod's UID. Earlier releases drop the UID when they rewrite the file.
+  // - The stored entry does not have the pod's UID.
   const mayHaveBeenSuspended = pod.isExtraPort && (pod.wasGuarded || stateFile.ringOf(name, label).podUid !== pod.uid);
   // A stored stage above `observe` may date from before a rollback. Ignore it if nothing shows that the ring has
   // advanced, or if the ring may have run without fences.

@@ -15,7 +15,7 @@ export const memberFactsSchema = z.object({
   ringLabel: hexLabel,
   /** The cluster label that the app sends, in hex. Empty if it sends none, and omitted until the fence knows. */
   appLabel: hexLabel.optional(),
-  /** Whether the app may also accept other cluster labels. Only earlier releases read this. */
+  /** Whether the app may also accept other cluster labels. Unused, but 0.4.0 ignores facts without it. */
   takesAny: boolean,
   /** Whether the app rejects other cluster labels. Omitted unless the app has shown this since it last started. */
   verifiesLabel: boolean.optional(),

@@ -24,9 +24,9 @@ export const peerFenceSchema = z.object({
    * Kubernetes clusters.
    */
   installation: optionalName,
-  /** The UID of the app's pod. Only a gateway of 0.2.0 or later reports it. */
+  /** The UID of the app's pod. Only a gateway reports it. */
   podUid: optionalString,
-  /** The namespace and name of the app's pod. Only a gateway later than 0.2.0 reports them. */
+  /** The namespace and name of the app's pod. Only a gateway reports them. */
   podNamespace: optionalString,
   podName: optionalString,
   /**
@@ -36,7 +36,7 @@ export const peerFenceSchema = z.object({
   member: name.nullable(),
   /** The address and port that the app advertises. Omitted if DNS or the API server lists that address for the app. */
   advertises: optionalName,
-  /** The destination ports that the fence intercepts. Gateways, listen mode and earlier releases omit them. */
+  /** The destination ports that the fence intercepts. Gateways and listen mode omit them. */
   ports: z.array(z.int()).optional(),
   stage: essential(stage),
   /** Whether the fence does not know its stage yet. */

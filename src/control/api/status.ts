@@ -207,7 +207,7 @@ const gatewaySchema = z.object({
   rings: z.array(ringSchema),
   pods: z.array(podSchema),
   apiServer: apiServerSchema,
-  /** Whether the gateway runs under its own seccomp filter. Missing before 0.4.0. */
+  /** Whether the gateway runs under its own seccomp filter. */
   isConfined: z.boolean().optional(),
   away,
 });

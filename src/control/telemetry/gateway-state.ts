@@ -189,10 +189,9 @@ export interface ClusterRing {
   readonly verdict: ReportedVerdict;
   /**
    * The ring's findings, most severe first. A finding at level `note` is included only if it can determine the ring's
-   * overall verdict. The field is missing if the leader runs an earlier release of Ringfence.
+   * overall verdict.
    */
   readonly findings?: readonly ReportedFinding[] | undefined;
-  /** Missing if the leader or the CRD is from an earlier release of Ringfence. */
   readonly signals?: readonly ReportedSignal[] | undefined;
   /** The change to the next higher stage, with a sentence for each reason that blocks it. */
   readonly next?: ClusterStep | undefined;
@@ -207,7 +206,6 @@ export interface ClusterRing {
   readonly isStalled: boolean;
   /** Set if a fence on this node has just changed its stage, and the leader's report does not show the change yet. */
   readonly isOutdated?: boolean;
-  /** Missing if the leader or the CRD is from an earlier release of Ringfence. */
   readonly labelHandover?: LabelHandover | undefined;
 }
 
@@ -217,7 +215,7 @@ interface ClusterStep {
   readonly against: readonly string[];
   /**
    * `against` has a sentence for each reason that blocks the stage change. This list has the same reasons in
-   * machine-readable form. Missing if the leader runs an earlier release of Ringfence.
+   * machine-readable form.
    */
   readonly objections?: readonly { readonly key: string; readonly cuts: boolean }[] | undefined;
   readonly againstTotal: number;

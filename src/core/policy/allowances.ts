@@ -51,7 +51,7 @@ export const AGE_UNKNOWN = 0;
 /** Evidence that a member of the ring has an address. */
 export interface Claim {
   readonly address: string;
-  /** Undefined if the evidence names no pod, as with sidecars, hosts and earlier releases. */
+  /** Undefined if the evidence names no pod, as with sidecars and hosts. */
   readonly holder: PodRef | undefined;
   /**
    * When the evidence was known to be true. The API server learns of a new address some seconds late, so a claim

@@ -145,8 +145,7 @@ export async function createClusterWatch(options: ClusterWatchOptions): Promise<
     onChange,
     onProblem: createProblemLogger(log, 'watching namespaces'),
   });
-  // Watching Services may be forbidden, because the ClusterRole of an earlier Ringfence release does not allow it. So
-  // neither startup nor readiness depends on this watch.
+  // A user's own ClusterRole may not allow watching Services, so neither startup nor readiness depends on this watch.
   const services = createServiceWatch({ ...watchOptions, onProblem: createServiceProblemLogger(log) });
   /**
    * Returns the Services. They come from the cache on disk until the API server has either listed the Services or

@@ -21,7 +21,7 @@ const QUERIED_PEERS_MAX = 2;
 /** Returns the command that takes precedence among those in `records`. */
 export function latestFleetStepOf(records: readonly (FleetStepFields | undefined)[]): FleetStep | undefined {
   const numbered = lastFleetStep(records.map((one) => one?.manualStep));
-  // Commands from earlier Ringfence releases have no sequence number, so compare them by time. The newest of them
+  // A status that Ringfence 0.1.0 stored has no sequence number, so compare such commands by time. The newest of them
   // applies, unless a command with a sequence number is more recent.
   const unnumbered = records.flatMap((one) => (one?.manualStep === undefined ? (one?.fleetStep ?? []) : []));
   const atMs = Math.max(numbered?.atMs ?? 0, ...unnumbered.map((step) => step.atMs));

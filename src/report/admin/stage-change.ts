@@ -59,9 +59,8 @@ export async function changeStage(view: ProcessState, request: AdminRequest): Pr
 }
 
 /**
- * `?fleet=TIME&sequence=COUNTER` identifies the requests of one `--fleet` command. These values are in the query
- * because earlier Ringfence releases refuse unknown keys in the body. The `--fleet` command of earlier releases sends
- * no counter.
+ * `?fleet=TIME&sequence=COUNTER` identifies the requests of one `--fleet` command. The kubectl plugin's emergency
+ * command sends no counter.
  */
 function fleetOrderOf({ query }: AdminRequest): StepOrder | undefined {
   const atMs = query.get('fleet');

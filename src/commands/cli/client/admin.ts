@@ -151,7 +151,7 @@ function isConnectionBroken(error: unknown): boolean {
 
 /**
  * Fences cache the responses of other fences. This adds the query parameter that makes them refresh that cache before
- * they answer. Older Ringfence releases ignore the parameter.
+ * they answer.
  */
 export function withRecheck(path: string): string {
   return `${path}${path.includes('?') ? '&' : '?'}recheck=true`;

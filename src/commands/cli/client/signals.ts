@@ -6,7 +6,6 @@ import type { ReportedSignal } from '../../../control/api/summaries.ts';
 import { utcText } from '../../../report/findings/words.ts';
 import { briefText, detailText, needsAttention, stateText, unmeasuredTexts } from '../../../report/page/signal-text.ts';
 
-/** A ring in a response of any Ringfence release. Earlier releases send no signals. */
 export type WithSignals = Pick<RingOverview, 'signals'>;
 
 export interface SignalFormat {

@@ -26,7 +26,7 @@ const GATEWAYS_MAX_MS = 60_000;
 const DELETION_MAX_MS = 20_000;
 const POLL_MS = 500;
 
-/** Resolves with the exit code. Rejects with a CliError outside this release's Job. Only older charts pass `args`. */
+/** Resolves with the exit code. Rejects with a CliError outside this release's Job. 0.4.0's chart passes `args`. */
 export async function uninstallHook(args: readonly string[]): Promise<number> {
   const { NAMESPACE: namespace, NAME: release, IMAGE: image, NETNS_DIR: netnsDir, PULL_SECRETS = '' } = process.env;
   const settings = settingsInPod(process.env);

@@ -66,7 +66,7 @@ export function unguarded(fleet: FleetRing, { answers, gateways }: FleetReplies)
   if (fleet.gateways === undefined) return fleet.members;
   const rows = [fleet, ...gateways].flatMap(({ admin = '' }) => rowsOf(answers.get(admin)));
   const addresses = new Set(rows.flatMap((row) => row.addresses ?? []));
-  // Also match by name, because gateways on older Ringfence releases do not report their members' addresses.
+  // Also match by name, because a member may advertise another address than its pod's.
   const names = new Set(rows.flatMap((row) => memberNameOf(row) ?? []));
   return fleet.members.filter(
     ({ name, address }) => !addresses.has(address) && !(name !== undefined && names.has(name)),

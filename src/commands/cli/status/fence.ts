@@ -107,7 +107,7 @@ function figureLines(fence: FenceStatus): Block[] {
 /**
  * Returns up to two rows. The first shows how long the fence was down. After recent downtime, a note elsewhere in the
  * output already says this, so the row appears only once that note has expired. The second row shows how many members'
- * gossip arrives with the DSCP mark that fences set. Older Ringfence releases report neither value.
+ * gossip arrives with the DSCP mark that fences set.
  */
 function kernelFallbackLines({ away, marks }: FenceStatus): Block[] {
   const lines: Block[] = [];

@@ -57,10 +57,7 @@ function mostUrgentFirst({ ring: a }: ShownRing, { ring: b }: ShownRing): number
   return ofBroken || urgencyOf(b) - urgencyOf(a);
 }
 
-/**
- * Formats a warning that a fence was recently down. Older Ringfence releases do not report downtime, so `away` may be
- * undefined. `node` names the gateway's node in a report that covers several nodes.
- */
+/** Formats a warning that a fence was recently down. `node` names its node in a report that covers several nodes. */
 export function awayLines(away: DowntimeOverview | null | undefined, nowMs: number, node?: string): Block[] {
   if (away === null || away === undefined) return [];
   const ago = agoText(away.until, nowMs);
