@@ -8,12 +8,6 @@ import { listAll, type WatchOptions } from '../../inputs/kubernetes/watch.ts';
 import { APP_NAME_LABEL, RELEASE_LABEL, TABLE_REVISION } from './known-apps.ts';
 
 /**
- * The Helm chart puts this Kubernetes label on a gateway's pod if that gateway can detect apps automatically
- * (known-apps.ts).
- */
-const FINDS_MEMBERS_LABEL = 'ringfence.dev/finds-members';
-
-/**
  * The Kubernetes label that says which revision of KNOWN_APPS a gateway has. Gateways with revision 1 do not have this
  * label.
  */
@@ -70,11 +64,6 @@ function listGatewayPods(
 export interface OtherGateways {
   /** A gateway of another installation. Its selector is unknown here, so it may be fencing any pod. */
   readonly ofOtherInstallation?: string | undefined;
-  /**
-   * A gateway that is too old to detect apps automatically (known-apps.ts). If there is one, an upgrade or a rollback
-   * is in progress. The API server lists such a gateway's pod a few seconds before the gateway fences anything.
-   */
-  readonly ofEarlierRelease?: string | undefined;
   /** A gateway that lacks the newest entries of KNOWN_APPS, as during an upgrade or a rollback. */
   readonly ofEarlierRevision?: string | undefined;
 }
@@ -123,9 +112,6 @@ export function watchOtherGateways(
             // Anyone can give a pod the Kubernetes labels of a gateway, so the pod must also be running and privileged.
             ofOtherInstallation: firstActivePodName(
               others.pods().filter(({ running, isPrivileged }) => running && isPrivileged),
-            ),
-            ofEarlierRelease: firstActivePodName(
-              earlier.pods().filter(({ labels }) => !(FINDS_MEMBERS_LABEL in labels)),
             ),
             ofEarlierRevision: firstActivePodName(earlier.pods().filter(hasEarlierRevision)),
           }

@@ -106,11 +106,7 @@ export function selectDirectly<One extends SelectionRow>(
   const withoutApp = byApp.get(NO_APP) ?? [];
   byApp.delete(NO_APP);
   const planned = withoutApp.filter((pod) => isSelected(pod, settings)).map((pod) => plan(pod, SELECTED));
-  // A gateway of an earlier Ringfence release does not split the apps of one Helm release into separate rings. While
-  // such a gateway is running, newer gateways do not split them either. That way, the ring names change on all nodes
-  // together.
-  const hasOlderGateway = otherGateways.ofEarlierRelease !== undefined;
-  const maySplit = selector === undefined && cluster === DEFAULT_CLUSTER && !hasOlderGateway;
+  const maySplit = selector === undefined && cluster === DEFAULT_CLUSTER;
   const separated = maySplit ? appsNeedingOwnRing(byApp, (id) => appNamings?.get(id)?.naming) : new Set<string>();
 
   const discovered: App[] = [];
@@ -126,8 +122,7 @@ export function selectDirectly<One extends SelectionRow>(
       selector === undefined ||
       (keepsFencesOutsideSelector(record) && all.every((pod) => !hasMemberLabel(pod) || isSelected(pod, settings)));
     const app = { pods: usesDiscovery ? all : selected, selected, record };
-    const naming =
-      hasOlderGateway && selected.length > 0 ? 'release' : separated.has(id) ? 'app' : namingFor(app, selector, plan);
+    const naming = separated.has(id) ? 'app' : namingFor(app, selector, plan);
     // An older gateway may lack this app in its KNOWN_APPS table. That gateway can still select the app's pods, but it
     // cannot name their ring if they have no Helm release label. Treat such pods as not selected, so that no node
     // fences their ring.
@@ -277,10 +272,9 @@ function isSuspended(app: App, { ofEarlierRevision }: OtherGateways): boolean {
  * Use this only for an app that was found solely through KNOWN_APPS.
  */
 function whySkippedForOtherGateways(app: App, others: OtherGateways): string | undefined {
-  const { ofEarlierRelease, ofEarlierRevision, ofOtherInstallation } = others;
-  const older = isSuspended(app, others) ? ofEarlierRevision : ofEarlierRelease;
-  if (older !== undefined)
-    return `belongs to an automatically detected app. That app gets no fences while the gateway ${older} runs an earlier release of Ringfence`;
+  const { ofEarlierRevision, ofOtherInstallation } = others;
+  if (isSuspended(app, others))
+    return `belongs to an automatically detected app. That app gets no fences while the gateway ${ofEarlierRevision} runs an earlier release of Ringfence`;
   if (app.record?.isAdvanced || ofOtherInstallation === undefined) return undefined;
   return `may already be fenced by the gateway ${ofOtherInstallation} of another installation. If that gateway does not fence it, add the pod to gateway.selector`;
 }

@@ -116,7 +116,7 @@ t.test('the elected gateway', { skip }, async (t) => {
     },
   );
 
-  await t.test('the objects say which app of a release has which ring, and a rollback is seen', async (t) => {
+  await t.test('the objects say which app of a release has which ring', async (t) => {
     const addPod = (namespace: string, name: string, labels: object) =>
       call('POST', `/api/v1/namespaces/${namespace}/pods`, {
         metadata: { name, labels: { 'app.kubernetes.io/name': name, ...labels } },
@@ -135,12 +135,6 @@ t.test('the elected gateway', { skip }, async (t) => {
       ...['lgtm.rings', { 'rings/lgtm/loki': 'release' }],
       ...['tempo.lgtm.rings', { 'rings/lgtm/tempo': 'app' }],
     ]);
-    await addPod('ringfence', 'ringfence', {
-      'app.kubernetes.io/instance': 'ringfence',
-      'pod-template-generation': '2',
-    });
-    await until('both have the name of their release', namings, /^\["lgtm.rings",\{[^}]*tempo":"release"\}\]$/);
-    await call('DELETE', '/api/v1/namespaces/ringfence/pods/ringfence');
   });
 
   await t.test('another gateway leads when the first is killed', async (t) => {

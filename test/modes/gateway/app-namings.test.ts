@@ -158,17 +158,6 @@ t.test('a known app is left to another installation, unless its ring has advance
   t.strictSame(await first.rings(), OF_TABLE);
 });
 
-t.test('when a rollback begins, a known app loses all its rules at once', async (t) => {
-  const { rings, world, done } = start(t, 'enforce');
-  await rings(KNOWN);
-  world.otherGateways = { ofEarlierRelease: 'ringfence/old' };
-  t.strictSame(await rings(), []);
-  t.strictSame(done.filter((what) => !what.startsWith('refresh')).sort(), ['remove a', 'remove b']);
-  world.otherGateways = {};
-  t.strictSame(await rings(), OF_TABLE);
-  t.equal(world.start?.pod?.wasNotAdvanced, true, 'after the next upgrade, the stored stages do not count');
-});
-
 const [LOKI, TEMPO] = [pod('a', 'loki', MEMBER), pod('b', 'tempo', { ...MEMBER, ...PART })];
 
 t.test('neither the arrival nor the departure of a second app renames a ring of the release', async (t) => {
@@ -178,22 +167,20 @@ t.test('neither the arrival nor the departure of a second app renames a ring of 
   t.strictSame(await rings([TEMPO]), ['b tempo.r.default']);
 });
 
-t.test(
-  'the apps that an earlier release has put into one ring stay there until the leader sets them apart',
-  async (t) => {
-    const { rings, world, kept } = start(t, 'observe');
-    world.otherGateways = { ofEarlierRelease: 'ringfence/old' };
-    const together = ['a r.default', 'b r.default'];
-    t.strictSame(await rings([LOKI, TEMPO]), together);
-    world.otherGateways = {};
-    t.strictSame(await rings(), together);
-    kept.setFromGossipRings([
-      { id: 'default/r/loki', naming: 'app', isAdvanced: false },
-      { id: 'default/r/loki', naming: 'release', isAdvanced: false },
-    ]);
-    t.strictSame(await rings(), ['a loki.r.default', 'b r.default']);
-  },
-);
+t.test('the apps that are recorded in one ring stay there until the leader separates them', async (t) => {
+  const { rings, kept } = start(t, 'observe');
+  const together = { naming: 'release', isAdvanced: false } as const;
+  kept.restore([
+    { id: 'default/r/loki', ...together },
+    { id: 'default/r/tempo', ...together },
+  ]);
+  t.strictSame(await rings([LOKI, TEMPO]), ['a r.default', 'b r.default']);
+  kept.setFromGossipRings([
+    { id: 'default/r/loki', naming: 'app', isAdvanced: false },
+    { id: 'default/r/loki', ...together },
+  ]);
+  t.strictSame(await rings(), ['a loki.r.default', 'b r.default']);
+});
 
 t.test('a selector that is removed renames no ring above observe', async (t) => {
   for (const [selector, pods] of [

@@ -79,8 +79,6 @@ for (const isAdvanced of [false, true]) {
   });
 }
 
-const FINDS_MEMBERS = { 'ringfence.dev/finds-members': 'true' };
-
 t.test(
   'gateways of another installation count anywhere, and those of an earlier release only in its own',
   async (t) => {
@@ -90,9 +88,8 @@ t.test(
       return makePod(name, { ...labels, 'pod-template-generation': '1' }, [], { namespace, spec });
     };
     const pods = [
-      gateway('new', 'ringfence', 'ours', { ...FINDS_MEMBERS, [REVISION_LABEL]: `${TABLE_REVISION}` }),
-      gateway('next', 'ringfence', 'ours', { ...FINDS_MEMBERS, [REVISION_LABEL]: `${TABLE_REVISION + 1}` }),
-      gateway('released', 'ringfence', 'ours', FINDS_MEMBERS),
+      gateway('new', 'ringfence', 'ours', { [REVISION_LABEL]: `${TABLE_REVISION}` }),
+      gateway('next', 'ringfence', 'ours', { [REVISION_LABEL]: `${TABLE_REVISION + 1}` }),
       gateway('copy', 'tenant', 'ours'),
       { ...gateway('old', 'ringfence', 'ours'), status: { phase: 'Pending' } },
       makePod('bare', { 'app.kubernetes.io/name': 'ringfence', 'app.kubernetes.io/instance': 'theirs' }, [], {}),
@@ -103,8 +100,7 @@ t.test(
     ];
     t.strictSame((await start(t, pods)).known?.otherGateways, {
       ofOtherInstallation: 'elsewhere/second',
-      ofEarlierRelease: 'ringfence/old',
-      ofEarlierRevision: 'ringfence/released',
+      ofEarlierRevision: 'ringfence/old',
     });
   },
 );

@@ -26,7 +26,7 @@ t.test('during the upgrade the old rings keep their fences, and the new ones sta
 });
 
 t.test('when a rollback begins, the new rings lose all their rules at once, and no other ring does', async (t) => {
-  const { fencesBeside, done, kept } = start(t, 'enforce');
+  const { fencesBeside, done, kept, world } = start(t, 'enforce');
   t.strictSame(await fencesBeside({}), ALL_FENCES);
   t.strictSame(await fencesBeside(OLDER), OLD_FENCES);
   t.strictSame(done.filter((what) => !what.startsWith('refresh')).sort(), [
@@ -41,6 +41,7 @@ t.test('when a rollback begins, the new rings lose all their rules at once, and 
     'so the next upgrade takes no stage from the state file',
   );
   t.strictSame(await fencesBeside({}), ALL_FENCES);
+  t.equal(world.start?.pod?.wasNotAdvanced, true);
 });
 
 t.test('the GossipRing of such a ring forgets its stage, unlike that of a ring that is scaled to zero', async (t) => {
