@@ -157,7 +157,7 @@ t.test('discovered pods are stored as they are, with their apps and the other ga
   const { world, open, file } = setUp(t);
   const pods = [tempoPod(), alertmanagerPod({ annotations: { 'ringfence.dev/stage': 'accept' } })].map(podOf);
   const kept = [{ id: 'default/main/alertmanager', naming: 'table', isAdvanced: true }] as const;
-  world.known = { ...cluster, pods, kept, otherGateways: { ofEarlierRelease: 'ringfence/old' } };
+  world.known = { ...cluster, pods, kept, otherGateways: { ofEarlierRevision: 'ringfence/old' } };
   const first = await open();
   first.scheduleWrite();
   await first.stop();
