@@ -1,7 +1,7 @@
 /** What a gateway pays for the pods of other rings. */
 import { readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
-import { REWRITE_BYTES_PER_SECOND } from '../src/modes/gateway/pod-file-store.ts';
+import { REWRITE_BYTES_PER_SECOND } from '../src/modes/gateway/cache/pod-file-store.ts';
 import { type Dist, RELEASED } from '../test/lab/dist.ts';
 import { API_URL, installGateway, podManifest, runningStatus } from '../test/lab/gateway.ts';
 import { fetchIn } from '../test/lab/http.ts';

@@ -12,7 +12,7 @@ import {
   NAMES_WITH_SIBLINGS,
   RELEASE_LABEL,
   UNWATCHED_COMPONENT,
-} from '../src/modes/gateway/known-apps.ts';
+} from '../src/modes/gateway/members/known-apps.ts';
 
 const text = z.string().min(1);
 /** Kubernetes checks these parts itself. */

@@ -3,7 +3,7 @@ import { stringify } from 'yaml';
 import * as z from 'zod';
 import { ringSpecSchema } from '../src/inputs/config/ring-spec.ts';
 import { RING_KIND } from '../src/inputs/kubernetes/gossip-ring.ts';
-import { statusSchema } from '../src/modes/leader/status.ts';
+import { statusSchema } from '../src/modes/leader/status/status.ts';
 
 type Schema = Readonly<Record<string, unknown>>;
 

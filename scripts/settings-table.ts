@@ -5,7 +5,7 @@ import { RELOADABLE } from '../src/inputs/config/reload.ts';
 import { configJsonSchema } from '../src/inputs/config/schema.ts';
 import { DURATION_PATTERN } from '../src/inputs/config/units.ts';
 import { ANNOTATION_PREFIX } from '../src/inputs/kubernetes/pod.ts';
-import { ANNOTATIONS, SIDECAR_ANNOTATIONS } from '../src/modes/gateway/annotations.ts';
+import { ANNOTATIONS, SIDECAR_ANNOTATIONS } from '../src/modes/gateway/members/annotations.ts';
 import { withSection } from './generated-section.ts';
 
 /** What the JSON Schema says of a field, as far as the tables show it. */

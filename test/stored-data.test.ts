@@ -10,8 +10,8 @@ import { parse } from 'yaml';
 import { NO_RING, openStateFile } from '../src/control/adoption/state-file.ts';
 import { loadConfig } from '../src/inputs/config/load.ts';
 import { readRingSpec } from '../src/inputs/config/ring-spec.ts';
-import { openPodFile } from '../src/modes/gateway/pod-file.ts';
-import { readStatus } from '../src/modes/leader/status.ts';
+import { openPodFile } from '../src/modes/gateway/cache/pod-file.ts';
+import { readStatus } from '../src/modes/leader/status/status.ts';
 import { createFakeClock } from './base/process/fake-clock.ts';
 import { matches } from './matches.ts';
 

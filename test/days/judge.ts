@@ -1,5 +1,5 @@
 /** Whether a ring has settled, and whether its status agrees with the members' own tables. harms.ts judges the members. Pure. */
-import type { RingStatus } from '../../src/modes/leader/status.ts';
+import type { RingStatus } from '../../src/modes/leader/status/status.ts';
 import { type Fault, type FaultKind, type Harm, isCausedByFences, isCutOffNow, mustEnd } from './harms.ts';
 
 /** What one member knows. */

@@ -1,5 +1,5 @@
 /** A fenced ring and its unfenced twin. Whatever happens to the members of one happens to those of the other at the same time. */
-import type { RingStatus } from '../../src/modes/leader/status.ts';
+import type { RingStatus } from '../../src/modes/leader/status/status.ts';
 import { sleep, waitUntil } from '../kubernetes/rig/nodes/cluster.ts';
 import { type Component, GOSSIP_PORT, labelsOf, portsOf, TEMPO } from '../lab/chart-shapes.ts';
 import { type ConfiguredStage, StageModel } from '../simulation/stage-model.ts';

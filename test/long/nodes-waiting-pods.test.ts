@@ -1,7 +1,7 @@
 /** Waiting for a fence never keeps an app from starting for ever, and the GossipRing names the pods that wait. */
 import { isDeepStrictEqual } from 'node:util';
 import t, { type Test } from 'tap';
-import type { GatewayCondition } from '../../src/modes/leader/status.ts';
+import type { GatewayCondition } from '../../src/modes/leader/status/status.ts';
 import { type Cluster, NODES, PATIENCE_MS, sleep, waitUntil } from '../kubernetes/rig/nodes/cluster.ts';
 import { helm, set } from '../kubernetes/rig/nodes/gateways.ts';
 import { blockGateway, unblockGateway, untilGatewaysReady } from '../kubernetes/rig/nodes/late-gateways.ts';

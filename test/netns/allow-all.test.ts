@@ -1,6 +1,6 @@
 /** The two ways to make the rules of a gateway that is down pass all gossip: from its node, and from another fence. */
 import t, { type Test } from 'tap';
-import { allowAllGossip, removeGatewayRules } from '../../src/modes/gateway/guard.ts';
+import { allowAllGossip, removeGatewayRules } from '../../src/modes/gateway/guard/guard.ts';
 import { openPodKernel } from '../../src/modes/gateway/node/pod-kernel.ts';
 import { sendProof } from '../../src/proxy/transparent/hold/proof-sender.ts';
 import { inNamespace, loadSyscalls } from '../../src/proxy/transparent/syscalls.ts';

@@ -8,7 +8,7 @@ import type { Fence } from '../../src/control/fence/fence.ts';
 import { Rings } from '../../src/control/ring/rings.ts';
 import { createLog } from '../../src/control/telemetry/log/log.ts';
 import { parseConfig } from '../../src/inputs/config/load.ts';
-import { type Guard, guardPod } from '../../src/modes/gateway/guard.ts';
+import { type Guard, guardPod } from '../../src/modes/gateway/guard/guard.ts';
 import { openPodKernel } from '../../src/modes/gateway/node/pod-kernel.ts';
 import { logSink } from '../../src/modes/run/process.ts';
 import { InspectionScheduler } from '../../src/proxy/inspection/scheduler.ts';

@@ -3,7 +3,7 @@ import { cpSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import type { Status } from '../../src/control/api/status.ts';
-import { TEST_INTERVAL_MS } from '../../src/modes/gateway/rules-watch.ts';
+import { TEST_INTERVAL_MS } from '../../src/modes/gateway/guard/rules-watch.ts';
 import { copyDist, FENCE_UID } from '../lab/dist.ts';
 import { startGateway } from '../lab/gateway.ts';
 import { fetchIn } from '../lab/http.ts';

@@ -1,6 +1,6 @@
 /** Text that other releases compare word for word. During an upgrade both releases run together, so it must not change. */
 import t from 'tap';
-import { STAGE_SOURCES } from '../../src/modes/gateway/configured-stage.ts';
+import { STAGE_SOURCES } from '../../src/modes/gateway/stage/configured-stage.ts';
 import { route } from '../../src/report/admin/routes.ts';
 import { adminFence, processOf, request } from './admin/helpers.ts';
 import { overviewAt, troubledFence } from './findings/scenes.ts';

@@ -3,7 +3,7 @@
 import type { PeerFailure } from '../../src/commands/demo/member.ts';
 import type { TableEvent } from '../../src/commands/demo/table.ts';
 import type { Stage } from '../../src/core/policy/stage.ts';
-import { type RingStatus, readStatus } from '../../src/modes/leader/status.ts';
+import { type RingStatus, readStatus } from '../../src/modes/leader/status/status.ts';
 import { RING_NAMES, type RingName } from '../days/draw.ts';
 import type { Side, Sight, Table } from '../days/judge.ts';
 import { firstSizeOf, idlePodsOf } from '../days/layout.ts';

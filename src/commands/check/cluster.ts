@@ -4,7 +4,7 @@ import { groupBy } from '../../base/process/group-by.ts';
 import type { Stage } from '../../core/policy/stage.ts';
 import { formatEndpoint } from '../../core/protocol/address.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
-import type { RingStatus } from '../../modes/leader/status.ts';
+import type { RingStatus } from '../../modes/leader/status/status.ts';
 import { PeerIndex } from './endpoints.ts';
 import type { CheckFinding } from './finding.ts';
 import type { HashRings } from './instances.ts';

@@ -2,9 +2,9 @@
 import type { Stage } from '../../core/policy/stage.ts';
 import { ringIdOf } from '../../inputs/config/resolve.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
-import type { RingSurvey } from '../../modes/gateway/survey.ts';
-import { podDigestsOf } from '../../modes/leader/pod-digests.ts';
-import type { RingStatus } from '../../modes/leader/status.ts';
+import type { RingSurvey } from '../../modes/gateway/members/survey.ts';
+import { podDigestsOf } from '../../modes/leader/status/pod-digests.ts';
+import type { RingStatus } from '../../modes/leader/status/status.ts';
 
 /**
  * Returns the stage of each ring in which every pod has a fence. A status can lag behind the pods, and outlives the

@@ -5,7 +5,7 @@ import { VERSION } from '../../base/process/version.ts';
 import { shellWord } from '../../core/protocol/codec/text.ts';
 import { fieldsOf, listOf, textOf, textsOf } from '../../inputs/kubernetes/fields.ts';
 import type { Namespace } from '../../inputs/kubernetes/namespace-watch.ts';
-import { qualifiedName, type RingSurvey } from '../../modes/gateway/survey.ts';
+import { qualifiedName, type RingSurvey } from '../../modes/gateway/members/survey.ts';
 import { POD_SECURITY_LABEL } from '../../modes/sidecar/obstacles.ts';
 import { type NodeDescription, type PlatformEvidence, platformOf } from './platforms.ts';
 import { someOf } from './some-of.ts';

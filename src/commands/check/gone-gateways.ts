@@ -5,9 +5,9 @@
  */
 import { ringIdOf } from '../../inputs/config/resolve.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
-import { RELEASE_LABEL } from '../../modes/gateway/known-apps.ts';
-import type { RingSurvey } from '../../modes/gateway/survey.ts';
-import type { RingStatus } from '../../modes/leader/status.ts';
+import { RELEASE_LABEL } from '../../modes/gateway/members/known-apps.ts';
+import type { RingSurvey } from '../../modes/gateway/members/survey.ts';
+import type { RingStatus } from '../../modes/leader/status/status.ts';
 import { type CheckFinding, findingOf } from './finding.ts';
 import type { RecordedInstallation } from './recorded-installation.ts';
 import { someOf } from './some-of.ts';

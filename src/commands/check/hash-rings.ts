@@ -12,7 +12,7 @@ import type { PartitionRingDesc } from '../../core/protocol/dskit-partitions.ts'
 import { BUFFERED_MAX_BYTES, type PageLimits } from '../../inputs/kubernetes/api.ts';
 import { ApiError } from '../../inputs/kubernetes/api-error.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
-import { COMPONENT_LABEL } from '../../modes/gateway/known-apps.ts';
+import { COMPONENT_LABEL } from '../../modes/gateway/members/known-apps.ts';
 import { peerIndexOf } from './endpoints.ts';
 import type { RingPage } from './forget-command.ts';
 import { type HashRing, type HashRings, instancesWithoutMember } from './instances.ts';

@@ -2,7 +2,7 @@
 
 import { groups } from '../../base/process/group-by.ts';
 import type { MovedPort } from '../../control/telemetry/gateway-state.ts';
-import { movedPortOf } from '../../modes/gateway/moved-port.ts';
+import { movedPortOf } from '../../modes/gateway/ports/moved-port.ts';
 import { hasSidecar } from '../../modes/gateway/plan.ts';
 import { movedPortText } from '../../report/findings/moved-port.ts';
 import type { CheckedCluster, Reader } from './cluster.ts';

@@ -5,8 +5,8 @@
 
 import { instanceIds } from '../../core/gossip/gossip.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
-import { RELEASE_LABEL } from '../../modes/gateway/known-apps.ts';
-import { qualifiedName } from '../../modes/gateway/survey.ts';
+import { RELEASE_LABEL } from '../../modes/gateway/members/known-apps.ts';
+import { qualifiedName } from '../../modes/gateway/members/survey.ts';
 import { type CheckedCluster, memberText, type Reader } from './cluster.ts';
 import { peerIndexOf } from './endpoints.ts';
 import type { Instance, ListedMember } from './pages.ts';

@@ -2,7 +2,7 @@
 
 import { groupBy } from '../../base/process/group-by.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
-import { qualifiedName } from '../../modes/gateway/survey.ts';
+import { qualifiedName } from '../../modes/gateway/members/survey.ts';
 import type { Reader } from './cluster.ts';
 
 /**

@@ -4,7 +4,7 @@ import { instanceIds } from '../../core/gossip/gossip.ts';
 import type { PageLimits } from '../../inputs/kubernetes/api.ts';
 import { ApiError } from '../../inputs/kubernetes/api-error.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
-import { appNameIn } from '../../modes/gateway/known-apps.ts';
+import { appNameIn } from '../../modes/gateway/members/known-apps.ts';
 import { isPeerAt, mayPeerBeAt } from './endpoints.ts';
 import {
   type LabelSettings,

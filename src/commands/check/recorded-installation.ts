@@ -4,7 +4,7 @@ import { fieldsOf, listOf, textOf } from '../../inputs/kubernetes/fields.ts';
 import type { InstallationName } from '../../inputs/kubernetes/off-switch.ts';
 import { readAnnotations } from '../../inputs/kubernetes/pod.ts';
 import type { Collection } from '../../inputs/kubernetes/watch.ts';
-import { APP_NAME_LABEL } from '../../modes/gateway/known-apps.ts';
+import { APP_NAME_LABEL } from '../../modes/gateway/members/known-apps.ts';
 
 export interface RecordedInstallation extends InstallationName {
   readonly uid: string;

@@ -5,7 +5,7 @@
 
 import { groups } from '../../base/process/group-by.ts';
 import type { ReportedFinding, ReportedSignal } from '../../control/api/summaries.ts';
-import type { RingStatus } from '../../modes/leader/status.ts';
+import type { RingStatus } from '../../modes/leader/status/status.ts';
 import { oneOfEachCode } from '../../report/findings/finding.ts';
 import { checkKindOf, isFailing, isRingProblem } from '../../report/verdict/decide.ts';
 import { receivedObservation } from '../../report/verdict/received.ts';

@@ -4,8 +4,8 @@ import { groups } from '../../base/process/group-by.ts';
 import type { PageReader } from '../../inputs/kubernetes/api.ts';
 import { ApiError } from '../../inputs/kubernetes/api-error.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
-import { RELEASE_LABEL } from '../../modes/gateway/known-apps.ts';
-import type { RingStatus } from '../../modes/leader/status.ts';
+import { RELEASE_LABEL } from '../../modes/gateway/members/known-apps.ts';
+import type { RingStatus } from '../../modes/leader/status/status.ts';
 import { type LeaseName, type LeaseResponse, type LeaseState, readLeaseState } from './leader-lease.ts';
 
 const LEASE_LIMITS = { maxMs: 10_000, maxBytes: 1024 * 1024 } as const;

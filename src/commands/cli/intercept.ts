@@ -2,7 +2,7 @@
 
 import { SYSTEM_CLOCK } from '../../base/process/clock.ts';
 import { CliError, EXIT, oneLine } from '../../base/process/exit.ts';
-import { firstStage } from '../../control/adoption/first-stage.ts';
+import { firstStage } from '../../control/adoption/start/first-stage.ts';
 import { openStateFile, type StateFile } from '../../control/adoption/state-file.ts';
 import type { Config } from '../../inputs/config/resolve.ts';
 import { interceptOptionsOf, transparentFences } from '../../modes/run/intercept-options.ts';

@@ -2,7 +2,7 @@
 
 import { SYSTEM_CLOCK } from '../../base/process/clock.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
-import { RELEASE_LABEL } from '../../modes/gateway/known-apps.ts';
+import { RELEASE_LABEL } from '../../modes/gateway/members/known-apps.ts';
 import { withDeadline } from '../check/deadline.ts';
 import { type LeaseName, type LeaseResponse, type LeaseState, readLeaseState } from '../check/leader-lease.ts';
 import type { Cluster } from './context.ts';

@@ -2,9 +2,10 @@
  * Records the last manual stage change (a `ringfence stage` command), and defines the order of these records. No I/O.
  *
  * Each fence has one record. A `--fleet` command gets a higher sequence number than every earlier command that its
- * issuer knows about. Gateways forward the records of `--fleet` commands to each other (modes/leader/fleet-steps.ts). A
- * command without `--fleet` gets no new number. The process that receives it reuses the number of the last `--fleet`
- * command that it knows about. If two commands share a number, the one without `--fleet` counts as later.
+ * issuer knows about. Gateways forward the records of `--fleet` commands to each other
+ * (modes/leader/stage/fleet-steps.ts). A command without `--fleet` gets no new number. The process that receives it
+ * reuses the number of the last `--fleet` command that it knows about. If two commands share a number, the one without
+ * `--fleet` counts as later.
  *
  * If the order of two commands is unclear, the command that lowers the stage wins. If both lower it, the command with
  * the lower stage wins.

@@ -1,6 +1,6 @@
 /**
  * Decides how a sidecar or host fence follows a `--fleet` command that it did not receive, because it was down, cut off
- * or not yet created. Gateways have their own mechanism (modes/leader/fleet-steps.ts). No I/O.
+ * or not yet created. Gateways have their own mechanism (modes/leader/stage/fleet-steps.ts). No I/O.
  */
 
 import { isBelow, STAGES, type Stage } from '../../core/policy/stage.ts';

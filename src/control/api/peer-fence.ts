@@ -41,7 +41,7 @@ export const peerFenceSchema = z.object({
   stage: essential(stage),
   /** Whether the fence does not know its stage yet. */
   starting: boolean,
-  /** Whether the stage is only a guess (adoption/peer-stages.ts). */
+  /** Whether the stage is only a guess (adoption/start/peer-stages.ts). */
   isProvisional: optionalBoolean,
   /** What set the stage, and when. */
   origin: optionalName,

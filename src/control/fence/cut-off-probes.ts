@@ -1,6 +1,6 @@
 /**
- * Probes an address to find out whether the member there is cut off (identity/cut-off.ts). The address may belong to a
- * foreign member, so the fence sends as few probes as possible, and never reveals a member's name.
+ * Probes an address to find out whether the member there is cut off (identity/cut-off/cut-off.ts). The address may
+ * belong to a foreign member, so the fence sends as few probes as possible, and never reveals a member's name.
  *
  * Our fence first queries the fence at the address. If there is none, it sends two pings. The first looks like the
  * app's gossip after it has passed our fence. The second looks like the app's gossip without a fence. A member that
@@ -14,9 +14,9 @@ import { isBelow, type Stage } from '../../core/policy/stage.ts';
 import { NODE_STATE, type PushPullNode } from '../../core/protocol/messages.ts';
 import { isForeignMember } from '../adoption/readiness/ownership.ts';
 import { wouldCutOff } from '../adoption/readiness/readiness.ts';
-import { CUT_OFF_MS } from '../identity/cut-off.ts';
-import { type AddressFacts, type ExaminationResult, type Reply, shouldHaveFence } from '../identity/cut-off-cause.ts';
-import { isAlive, senderRowOf } from '../identity/join-retries.ts';
+import { CUT_OFF_MS } from '../identity/cut-off/cut-off.ts';
+import { type AddressFacts, type ExaminationResult, type Reply, shouldHaveFence } from '../identity/cut-off/cut-off-cause.ts';
+import { isAlive, senderRowOf } from '../identity/repair/join-retries.ts';
 import { type AnsweredFence, isOfRing } from '../probe/fleet.ts';
 import { pingAs } from '../probe/ping.ts';
 import { type PushPullOptions, pushPull } from '../probe/push-pull.ts';

@@ -1,4 +1,4 @@
-/** Connects the cut-off detection (identity/cut-off.ts) to one fence's view of its ring. */
+/** Connects the cut-off detection (identity/cut-off/cut-off.ts) to one fence's view of its ring. */
 
 import { instanceIds } from '../../core/gossip/gossip.ts';
 import { isAliveOrSuspect } from '../../core/gossip/members.ts';
@@ -8,9 +8,9 @@ import type { Evidence } from '../adoption/readiness/evidence.ts';
 import { isForeignMember } from '../adoption/readiness/ownership.ts';
 import { SHARED_ADDRESS_MS } from '../adoption/readiness/rejected-traffic.ts';
 import { whyUnreadable } from '../adoption/readiness/situation.ts';
-import { CUT_OFF_MS, type CutOff, CutOffWatch, type RingSnapshot } from '../identity/cut-off.ts';
-import { currentCutOff } from '../identity/cut-off-report.ts';
-import type { VetoedJoin } from '../identity/join-retries.ts';
+import { CUT_OFF_MS, type CutOff, CutOffWatch, type RingSnapshot } from '../identity/cut-off/cut-off.ts';
+import { currentCutOff } from '../identity/cut-off/cut-off-report.ts';
+import type { VetoedJoin } from '../identity/repair/join-retries.ts';
 import { REJECTION_ROWS_MAX } from '../telemetry/recent-rejections.ts';
 import type { FenceAdoption } from './adoption.ts';
 import type { ConnectionParts } from './app-connection.ts';
@@ -56,7 +56,7 @@ export function composeCutOffWatch(
 
 /**
  * Returns the cut-off members that `watch` has detected, for use in reports. Each entry is first updated with the
- * member's current state (identity/cut-off-report.ts).
+ * member's current state (identity/cut-off/cut-off-report.ts).
  */
 export function reportedCutOffs(
   parts: Parts,

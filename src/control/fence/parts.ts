@@ -14,7 +14,7 @@ import type { Absence, DataPath, Fault, FenceContext, Rejection } from '../../pr
 import type { InspectionScheduler } from '../../proxy/inspection/scheduler.ts';
 import type { LabelProofs } from '../../proxy/label-proofs.ts';
 import type { Network } from '../../proxy/network.ts';
-import type { FenceStart, FirstStage } from '../adoption/first-stage.ts';
+import type { FenceStart, FirstStage } from '../adoption/start/first-stage.ts';
 import type { StepOrder } from '../adoption/manual-step.ts';
 import type { LabelVerification, StateFile } from '../adoption/state-file.ts';
 import type { PushPullAnswer } from '../probe/push-pull.ts';

@@ -1,8 +1,9 @@
 /**
- * Repairs the app's member table. The app may lack members after a failed join (identity/join-retries.ts) or a network
- * partition (identity/survivors.ts), or may have met another ring before its fence started
- * (identity/foreign-removal.ts). On request, the fence also reconnects the halves of any other split ring
- * (identity/rejoin.ts). This file gives those modules access to the app, its peers and the fence's view of the ring.
+ * Repairs the app's member table. The app may lack members after a failed join (identity/repair/join-retries.ts) or a
+ * network partition (identity/repair/survivors.ts), or may have met another ring before its fence started
+ * (identity/repair/foreign-removal.ts). On request, the fence also reconnects the halves of any other split ring
+ * (identity/repair/rejoin.ts). This file gives those modules access to the app, its peers and the fence's view of the
+ * ring.
  */
 
 import { namesText } from '../../base/terminal/text.ts';
@@ -12,12 +13,12 @@ import { STAGE_INDEX } from '../../core/policy/stage.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import type { PushPullNode } from '../../core/protocol/messages.ts';
 import { ownershipLookup } from '../adoption/readiness/ownership.ts';
-import type { CutOffWatch } from '../identity/cut-off.ts';
-import { createForeignRemoval } from '../identity/foreign-removal.ts';
-import { createJoinRetries, type IntroductionOptions, type JoinRetries } from '../identity/join-retries.ts';
-import type { JoinFacts } from '../identity/join-veto.ts';
-import { type Rejoined, type RejoinOptions, rejoin } from '../identity/rejoin.ts';
-import { reconnectSurvivors, type SurvivorOptions } from '../identity/survivors.ts';
+import type { CutOffWatch } from '../identity/cut-off/cut-off.ts';
+import { createForeignRemoval } from '../identity/repair/foreign-removal.ts';
+import { createJoinRetries, type IntroductionOptions, type JoinRetries } from '../identity/repair/join-retries.ts';
+import type { JoinFacts } from '../identity/repair/join-veto.ts';
+import { type Rejoined, type RejoinOptions, rejoin } from '../identity/repair/rejoin.ts';
+import { reconnectSurvivors, type SurvivorOptions } from '../identity/repair/survivors.ts';
 import { fencesOfRing } from '../probe/fleet.ts';
 import { type PushPullAnswer, pushPull } from '../probe/push-pull.ts';
 import { createSingleFlight } from '../probe/shared-answers.ts';

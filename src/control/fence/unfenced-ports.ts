@@ -59,7 +59,7 @@ export function fixedPortsOf(fence: Pick<FenceState, 'config' | 'env'>): readonl
 
 /**
  * Whether the fence's port is unused, and nothing shows that it is the right one. Always false at a gateway, which
- * reads the pod's sockets instead (gateway/moved-port.ts).
+ * reads the pod's sockets instead (gateway/ports/moved-port.ts).
  */
 export function isPortUnconfirmed(fence: FenceState): boolean {
   const { unusedPort, own } = fence.adoption;

@@ -4,7 +4,7 @@ import type { FailureSeries, PeerHistory } from '../../core/gossip/history/peer-
 import type { Rejection } from '../../proxy/contract.ts';
 import type { Evidence } from '../adoption/readiness/evidence.ts';
 import { isAtForeignAddress, ownershipOf } from '../adoption/readiness/ownership.ts';
-import { UNRELATED_REASONS } from '../identity/cut-off.ts';
+import { UNRELATED_REASONS } from '../identity/cut-off/cut-off.ts';
 import type { BlockedPeer } from './symptoms.ts';
 
 /** With exponential backoff and jitter, as in dskit, a pause can be this many times as long as the previous one. */

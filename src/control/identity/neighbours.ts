@@ -19,7 +19,7 @@ import { placeOf } from '../../core/gossip/merge/other-pods.ts';
 import type { DirectoryPod, PodAddress, PodDirectory } from '../../core/gossip/merge/pod-directory.ts';
 import { merged } from '../../inputs/discovery/resolver.ts';
 import type { PushPullAnswer } from '../probe/push-pull.ts';
-import { senderRowOf } from './join-retries.ts';
+import { senderRowOf } from './repair/join-retries.ts';
 
 /**
  * Each call of `poll` probes at most `pods` pods. It asks at most `tables` of them for their whole state, which can be

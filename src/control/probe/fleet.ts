@@ -23,7 +23,7 @@ import { type FenceConfig, ringIdOf } from '../../inputs/config/resolve.ts';
 import type { Network } from '../../proxy/network.ts';
 import { STEP_KINDS } from '../adoption/manual-step.ts';
 import { REPORTED_SETTINGS, type ReportedCommand } from '../adoption/missed-command.ts';
-import type { PeerStage } from '../adoption/peer-stages.ts';
+import type { PeerStage } from '../adoption/start/peer-stages.ts';
 import type { Evidence, FenceProblem, FenceReport } from '../adoption/readiness/evidence.ts';
 import { BRIEF_ADOPTION_PATH, type PeerFence, peerFenceSchema } from '../api/peer-fence.ts';
 import { evidenceOf, isComplete, readResponse } from '../api/read.ts';

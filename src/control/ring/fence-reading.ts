@@ -17,7 +17,7 @@ import { bypassOf, type FenceState, type KernelPathState, nextStage, readyToAdva
 import { isPortUnconfirmed, type MissedPort, missedPortsOf } from '../fence/unfenced-ports.ts';
 import { type UnreadProtection, unreadProtectionOf } from '../fence/unread-protection.ts';
 import type { Symptoms } from '../health/symptoms.ts';
-import type { CutOff } from '../identity/cut-off.ts';
+import type { CutOff } from '../identity/cut-off/cut-off.ts';
 import { REJECTION_ROWS_MAX, type RejectionRow } from '../telemetry/recent-rejections.ts';
 import { hasWrongAppKey } from './deviations.ts';
 import { otherProtocolOf, wrongAddressesOf } from './health-problems.ts';

@@ -1,7 +1,7 @@
 /**
  * Tracks joins that have not succeeded. While a pod has no fence yet, joins can fail in both directions: our fence
  * rejects the pod's join, and the pod rejects our join because it carries the cluster label. Many apps join only once,
- * so the fence remembers these peers and retries the join later (identity/join-retries.ts).
+ * so the fence remembers these peers and retries the join later (identity/repair/join-retries.ts).
  *
  * If gossip is encrypted and the fence has no keys, it knows only of the joins that it rejected itself, and cannot see
  * whether the app has joined again. The finding `join_needs_keys` then stays active for the whole of OPEN_JOIN_MS.

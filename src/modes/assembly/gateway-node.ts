@@ -6,7 +6,7 @@ import type { WritableApi } from '../../inputs/kubernetes/api.ts';
 import type { InspectionScheduler } from '../../proxy/inspection/scheduler.ts';
 import type { AdminOptions, AdminServer } from '../../report/admin/server.ts';
 import type { ProcessState } from '../../report/admin/state.ts';
-import type { PodSockets } from '../gateway/moved-port.ts';
+import type { PodSockets } from '../gateway/ports/moved-port.ts';
 import type { NetnsListener, NetworkNamespaces } from '../gateway/node/network-namespaces.ts';
 import type { PodKernel } from '../gateway/node/pod-kernel.ts';
 import type { ConfigWatch } from '../run/reload.ts';

@@ -6,7 +6,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { LiveGroups } from '../../base/process/differences.ts';
 import { memoize } from '../../base/process/memoize.ts';
-import type { RingAge } from '../../control/adoption/first-stage.ts';
+import type { RingAge } from '../../control/adoption/start/first-stage.ts';
 import type { UnfencedPort } from '../../control/telemetry/gateway-state.ts';
 import { BoundedTable } from '../../core/gossip/bounded.ts';
 import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
@@ -16,29 +16,29 @@ import type { PodAddresses } from '../../inputs/kubernetes/endpoint-watch.ts';
 import { fieldsOf } from '../../inputs/kubernetes/fields.ts';
 import { objectNameOf } from '../../inputs/kubernetes/gossip-ring.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
-import { appOfMember } from './app-namings.ts';
-import { InheritedJoins } from './inherited-joins.ts';
-import { LiveSelection } from './live-selection.ts';
+import { appOfMember } from './members/app-namings.ts';
+import { InheritedJoins } from './guard/inherited-joins.ts';
+import { LiveSelection } from './members/live-selection.ts';
 import { MovedPods } from './moved-pods.ts';
 import { type PreviousPods, removeLeftovers } from './node/leftovers.ts';
-import { OpenPorts } from './open-ports.ts';
+import { OpenPorts } from './ports/open-ports.ts';
 import { type PodFacts, type PodOrigin, type PodPlan, planPod, type SpecOf } from './plan.ts';
-import type { ClusterSnapshot } from './pod-file.ts';
-import type { PodIndex } from './pod-index.ts';
+import type { ClusterSnapshot } from './cache/pod-file.ts';
+import type { PodIndex } from './watch/pod-index.ts';
 import {
   type LocalPod,
   PodReconciler,
   type PodReconcilerOptions,
   RECONCILE_INTERVAL_MS,
   type SharedNodeState,
-} from './pod-reconciler.ts';
-import type { FenceProgress } from './release-decision.ts';
-import { ringAgeOf } from './ring-age.ts';
+} from './guard/pod-reconciler.ts';
+import type { FenceProgress } from './wait/release-decision.ts';
+import { ringAgeOf } from './stage/ring-age.ts';
 import { readRingLabels, withoutLabels } from './ring-labels.ts';
-import { RingLimits } from './ring-limits.ts';
-import { listPorts } from './ring-ports.ts';
-import { LiveRingServices } from './services.ts';
-import { withSiblingPorts } from './sibling-ports.ts';
+import { RingLimits } from './members/ring-limits.ts';
+import { listPorts } from './ports/ring-ports.ts';
+import { LiveRingServices } from './watch/services.ts';
+import { withSiblingPorts } from './ports/sibling-ports.ts';
 
 export interface GatewayOptions extends PodReconcilerOptions {
   /** Returns the current settings. Each reload produces a new object, so callers can detect a reload with `===`. */

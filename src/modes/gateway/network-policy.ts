@@ -7,8 +7,8 @@
 import type { GatewayFile } from '../../inputs/config/gateway-schema.ts';
 import { isCopy, NAME_LABELS, namesWithCopies, originalLabels } from '../../inputs/kubernetes/copies.ts';
 import type { DeclaredPort, PodPorts } from '../../inputs/kubernetes/declared-ports.ts';
-import { APP_NAME_LABEL } from './known-apps.ts';
-import type { RingSurvey, SurveyedMember } from './survey.ts';
+import { APP_NAME_LABEL } from './members/known-apps.ts';
+import type { RingSurvey, SurveyedMember } from './members/survey.ts';
 
 export interface NetworkPolicy {
   readonly apiVersion: string;

@@ -6,7 +6,7 @@
 import { LABEL_MAX_BYTES } from '../../core/protocol/limits.ts';
 import type { FenceConfig } from '../../inputs/config/resolve.ts';
 
-/** The label fields of a GossipRing's status. leader/status.ts describes each of them. */
+/** The label fields of a GossipRing's status. leader/status/status.ts describes each of them. */
 export interface RingLabels {
   readonly label?: string | undefined;
   readonly secondLabel?: string | undefined;

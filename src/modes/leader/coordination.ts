@@ -19,20 +19,20 @@ import type { Watch } from '../../inputs/kubernetes/watch.ts';
 import { hasToken, type WriteToken } from '../../report/admin/auth.ts';
 import { type AdminResponse, failure } from '../../report/admin/http.ts';
 import { found } from '../../report/findings/finding.ts';
-import { type AppRecord, BY_SELECTOR, NAMINGS } from '../gateway/app-namings.ts';
-import type { GossipRingView } from '../gateway/cluster-watch.ts';
+import { type AppRecord, BY_SELECTOR, NAMINGS } from '../gateway/members/app-namings.ts';
+import type { GossipRingView } from '../gateway/watch/cluster-watch.ts';
 import type { PlannedMember } from '../gateway/gateway.ts';
-import type { GatewayInstallation } from '../gateway/other-gateways.ts';
-import { pendingGateways } from '../gateway/pending-gateways.ts';
+import type { GatewayInstallation } from '../gateway/installation/other-gateways.ts';
+import { pendingGateways } from '../gateway/installation/pending-gateways.ts';
 import { readRingLabels, ringLabelsOf } from '../gateway/ring-labels.ts';
 import { UNRESPONSIVE_AFTER_MS } from './collect-reports.ts';
 import { Follower, type FollowerOptions } from './follower.ts';
 import { Leader } from './leader.ts';
-import { OffStatusWriter } from './off-status.ts';
+import { OffStatusWriter } from './status/off-status.ts';
 import { mayHaveOutsideMembers } from './outside-members.ts';
-import { digestOf, type RingStatus, readStatus } from './status.ts';
-import { unappliedValues } from './unapplied-values.ts';
-import { WebhookProbe } from './webhook-probe.ts';
+import { digestOf, type RingStatus, readStatus } from './status/status.ts';
+import { unappliedValues } from './status/unapplied-values.ts';
+import { WebhookProbe } from './wait/webhook-probe.ts';
 
 /**
  * How often the gateway checks who the leader is. At the same interval, it retries pending stage changes on new fences

@@ -8,15 +8,15 @@ import { type RingSpec, readRingSpec } from '../../inputs/config/ring-spec.ts';
 import { isCopy, matchesAsCopy } from '../../inputs/kubernetes/copies.ts';
 import { listOf, textOf } from '../../inputs/kubernetes/fields.ts';
 import { handoversOf, objectNameOf, type RingObject, rulingFirst } from '../../inputs/kubernetes/gossip-ring.ts';
-import { BY_SELECTOR, isBySelector, membersByApp, namingOf } from '../gateway/app-namings.ts';
+import { BY_SELECTOR, isBySelector, membersByApp, namingOf } from '../gateway/members/app-namings.ts';
 import type { PlannedMember } from '../gateway/gateway.ts';
-import { appNameIn, RELEASE_LABEL } from '../gateway/known-apps.ts';
+import { appNameIn, RELEASE_LABEL } from '../gateway/members/known-apps.ts';
 import { planPod } from '../gateway/plan.ts';
-import { qualifiedName } from '../gateway/survey.ts';
-import { appsNeedingOwnRing } from '../gateway/umbrella.ts';
-import type { NodeFacts, RingFacts } from './ring-facts.ts';
+import { qualifiedName } from '../gateway/members/survey.ts';
+import { appsNeedingOwnRing } from '../gateway/members/umbrella.ts';
+import type { NodeFacts, RingFacts } from './status/ring-facts.ts';
 import type { LabelFacts } from './ring-label.ts';
-import { digestOf, type RingStatus, readStatus } from './status.ts';
+import { digestOf, type RingStatus, readStatus } from './status/status.ts';
 
 const APP_MAX_BYTES = 63;
 /**
@@ -190,8 +190,8 @@ export function selectedAddresses(pods: readonly PlannedMember[]): ReadonlySet<s
 }
 
 /**
- * Returns how the ring's name was derived for each of its apps (gateway/app-namings.ts). The result is stored in the
- * GossipRing's status.
+ * Returns how the ring's name was derived for each of its apps (gateway/members/app-namings.ts). The result is stored
+ * in the GossipRing's status.
  *
  * An earlier Ringfence release may have put several apps of an umbrella chart into one ring. This function gives each
  * of those apps its own ring, by changing how the ring's name is derived. It waits until all fences are known to be at

@@ -9,7 +9,7 @@ import { mayBeForeignMember } from '../../control/adoption/readiness/ownership.t
 import { type FenceState, labelledSenders } from '../../control/fence/state.ts';
 import { isAliveOrSuspect } from '../../core/gossip/members.ts';
 import type { ReportedRing } from './messages.ts';
-import type { RingStatus } from './status.ts';
+import type { RingStatus } from './status/status.ts';
 
 /**
  * A ring's status shows at most this many members that are not on the allowlist. When a user adds some of them to the

@@ -8,7 +8,7 @@ import type { FenceEnv } from '../../control/fence/parts.ts';
 import { createSingleFlight } from '../../control/probe/shared-answers.ts';
 import type { KubernetesApi } from '../../inputs/kubernetes/api.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
-import { type GatewayInstallation, listGatewaysOn } from '../gateway/other-gateways.ts';
+import { type GatewayInstallation, listGatewaysOn } from '../gateway/installation/other-gateways.ts';
 import type { FollowerOptions } from './follower.ts';
 
 const LIST_TIMEOUT_MS = 3_000;

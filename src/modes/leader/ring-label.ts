@@ -15,7 +15,7 @@ import { escapeText } from '../../core/protocol/codec/text.ts';
 import { objectNameOf, type RingObject } from '../../inputs/kubernetes/gossip-ring.ts';
 import { nameList } from '../../report/findings/words.ts';
 import type { ReportedFence } from './messages.ts';
-import { type RingStatus, readStatus } from './status.ts';
+import { type RingStatus, readStatus } from './status/status.ts';
 
 /**
  * A GossipRing's status lists the cluster labels that the apps set themselves, up to this many. A ring has two during a

@@ -5,7 +5,7 @@
 import { groupBy } from '../../base/process/group-by.ts';
 import type { DigestedRoster, NodeResult } from './collect-reports.ts';
 import type { Roster, RosterFence } from './messages.ts';
-import { digestOf } from './status.ts';
+import { digestOf } from './status/status.ts';
 
 /**
  * Lists a node's fences only if its gateway answered the leader's latest request. A node that did not answer may have

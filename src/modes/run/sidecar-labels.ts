@@ -6,7 +6,7 @@
  */
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import { predecessorOf } from '../../control/adoption/first-stage.ts';
+import { predecessorOf } from '../../control/adoption/start/first-stage.ts';
 import { Fence } from '../../control/fence/fence.ts';
 import { createOwnAddresses } from '../../control/fence/own-addresses.ts';
 import type { FenceEnv } from '../../control/fence/parts.ts';

@@ -2,7 +2,7 @@
 import { TAKE_APP_LABEL_VARIABLE } from '../../inputs/config/resolve.ts';
 import { ACCOUNT_FOLDER } from '../../inputs/kubernetes/api.ts';
 import { ANNOTATION_PREFIX } from '../../inputs/kubernetes/pod.ts';
-import { RELEASE_LABEL } from '../gateway/known-apps.ts';
+import { RELEASE_LABEL } from '../gateway/members/known-apps.ts';
 import { FENCE_CONTAINER } from '../gateway/plan.ts';
 import type { ManifestFields } from './changes.ts';
 import {

@@ -10,7 +10,7 @@ import { listOf } from '../../inputs/kubernetes/fields.ts';
 import { whyMeshTakes } from '../../inputs/kubernetes/mesh.ts';
 import { ANNOTATION_PREFIX } from '../../inputs/kubernetes/pod.ts';
 import { parseQuantity } from '../../inputs/kubernetes/quantity.ts';
-import { portInArguments } from '../gateway/moved-port.ts';
+import { portInArguments } from '../gateway/ports/moved-port.ts';
 import { CONTAINER_NAMES, resourcesOf, VOLUME_NAMES } from './containers.ts';
 import {
   adminPortOf,

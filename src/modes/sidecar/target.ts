@@ -8,8 +8,8 @@ import { fieldsOf, listOf, textOf } from '../../inputs/kubernetes/fields.ts';
 import type { MeshSettings } from '../../inputs/kubernetes/mesh.ts';
 import { ANNOTATION_PREFIX, type Pod, readPod } from '../../inputs/kubernetes/pod.ts';
 import { readPortFlag } from '../../inputs/kubernetes/port-flags.ts';
-import { type AnnotationValues, type PodAnnotations, parseAnnotations } from '../gateway/annotations.ts';
-import { extraRings } from '../gateway/extra-ports.ts';
+import { type AnnotationValues, type PodAnnotations, parseAnnotations } from '../gateway/members/annotations.ts';
+import { extraRings } from '../gateway/ports/extra-ports.ts';
 import {
   APP_NAME_LABEL,
   COMPONENT_LABEL,
@@ -18,8 +18,8 @@ import {
   knownAppOf,
   MEMBER_LABEL,
   RELEASE_LABEL,
-} from '../gateway/known-apps.ts';
-import { type Failure, findMemberships, listedPorts, type Membership } from '../gateway/membership.ts';
+} from '../gateway/members/known-apps.ts';
+import { type Failure, findMemberships, listedPorts, type Membership } from '../gateway/members/membership.ts';
 import type { ManifestFields } from './changes.ts';
 
 export type StringMap = Readonly<Record<string, string>>;

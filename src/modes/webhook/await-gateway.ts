@@ -12,10 +12,10 @@ import { objectNameOf, type RingObject } from '../../inputs/kubernetes/gossip-ri
 import type { LimitRange } from '../../inputs/kubernetes/limit-range.ts';
 import type { Namespace } from '../../inputs/kubernetes/namespace-watch.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
-import { appIdOf, appNameIn, MEMBER_LABEL, NAMES_WITH_SIBLINGS } from '../gateway/known-apps.ts';
-import { isMemberByLabels, siblingAppOf, waitObstacleOf } from '../gateway/may-wait.ts';
+import { appIdOf, appNameIn, MEMBER_LABEL, NAMES_WITH_SIBLINGS } from '../gateway/members/known-apps.ts';
+import { isMemberByLabels, siblingAppOf, waitObstacleOf } from '../gateway/wait/may-wait.ts';
 import type { PodPlan } from '../gateway/plan.ts';
-import { readStatus } from '../leader/status.ts';
+import { readStatus } from '../leader/status/status.ts';
 import { jsonPatch, type PatchOperation } from '../sidecar/changes.ts';
 import { type AwaitContainerOptions, withAwaitContainer } from './await-container.ts';
 import { gatewayPlanOf } from './decide.ts';

@@ -10,7 +10,7 @@ import { notAfter } from '../../inputs/config/secrets/certificates.ts';
 import type { WritableApi } from '../../inputs/kubernetes/api.ts';
 import { ApiError } from '../../inputs/kubernetes/api-error.ts';
 import { createWatch, type Watch } from '../../inputs/kubernetes/watch.ts';
-import { createProblemLogger } from '../gateway/cluster-watch.ts';
+import { createProblemLogger } from '../gateway/watch/cluster-watch.ts';
 import { subjectOf } from './ca-bundle.ts';
 import { publishCertificates, type ReplicaIdentity, registrationNamed } from './registration.ts';
 import type { CertificateSource, ServingCertificate } from './server.ts';

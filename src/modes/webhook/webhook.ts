@@ -10,7 +10,7 @@ import { createOffWatch, type OffWatch } from '../../inputs/kubernetes/off-switc
 import type { Endpoint } from '../../proxy/contract.ts';
 import { type AdminResponse, json, text } from '../../report/admin/http.ts';
 import type { MetricsPage } from '../../report/metrics/metrics-page.ts';
-import { createProblemLogger } from '../gateway/cluster-watch.ts';
+import { createProblemLogger } from '../gateway/watch/cluster-watch.ts';
 import { installationOf } from './await-evidence.ts';
 import { type AwaitContext, type AwaitPolicy, awaitGatewayPatch } from './await-gateway.ts';
 import { decideInjection, hasOptedIn, type Policy } from './decide.ts';

@@ -1,6 +1,6 @@
 /**
- * Handles `POST /api/v1/rejoin`, which makes one fence join the halves of a split ring (identity/rejoin.ts). Clients
- * need the same authorisation as for a stage change.
+ * Handles `POST /api/v1/rejoin`, which makes one fence join the halves of a split ring (identity/repair/rejoin.ts).
+ * Clients need the same authorisation as for a stage change.
  */
 
 import type { RejoinResponse } from '../../control/api/rejoin.ts';

@@ -1,7 +1,7 @@
 /** Builds the text of the `cut_off` finding: which members are cut off, why, and how to fix it. */
 import { groups } from '../../base/process/group-by.ts';
-import type { CutOff } from '../../control/identity/cut-off.ts';
-import type { Cause } from '../../control/identity/cut-off-cause.ts';
+import type { CutOff } from '../../control/identity/cut-off/cut-off.ts';
+import type { Cause } from '../../control/identity/cut-off/cut-off-cause.ts';
 import { REASON_SENTENCES } from '../../core/policy/reason.ts';
 import { isBelow, type Stage } from '../../core/policy/stage.ts';
 import { escapeText, shellWord } from '../../core/protocol/codec/text.ts';

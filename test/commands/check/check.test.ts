@@ -1,7 +1,7 @@
 /** The check of a cluster, from the API server's answers to the verdict on each ring. */
 
 import t from 'tap';
-import { surveyPods, withNamespaces } from '../../../src/modes/gateway/survey.ts';
+import { surveyPods, withNamespaces } from '../../../src/modes/gateway/members/survey.ts';
 import { LABEL_CHANGE_RISK } from '../../../src/report/handover/app-settings.ts';
 import { matches } from '../../matches.ts';
 import {

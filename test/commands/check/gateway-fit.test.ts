@@ -2,7 +2,7 @@
 import t from 'tap';
 import { VERSION } from '../../../src/base/process/version.ts';
 import { type FitFacts, judgeFit, readNode } from '../../../src/commands/check/gateway-fit.ts';
-import { surveyPods, withNamespaces } from '../../../src/modes/gateway/survey.ts';
+import { surveyPods, withNamespaces } from '../../../src/modes/gateway/members/survey.ts';
 import { matches } from '../../matches.ts';
 import { podOf, tempoPod } from '../../modes/gateway/pods.ts';
 import { gatewayOf, node } from './played-cluster.ts';

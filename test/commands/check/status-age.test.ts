@@ -3,7 +3,7 @@ import t, { type Test } from 'tap';
 import { render } from '../../../src/base/terminal/layout.ts';
 import type { CheckReport } from '../../../src/commands/check/check.ts';
 import { formatReport } from '../../../src/commands/cli/check.ts';
-import { podDigestsOf } from '../../../src/modes/leader/pod-digests.ts';
+import { podDigestsOf } from '../../../src/modes/leader/status/pod-digests.ts';
 import { lacks, matches } from '../../matches.ts';
 import { gatewayPod, podOf } from '../../modes/gateway/pods.ts';
 import { leaseOf, type Played, type PlayedPod, played, READY, ring, ringObject } from './played-cluster.ts';

@@ -5,7 +5,7 @@ import { findInstallation } from '../../../src/commands/plugin/installation.ts';
 import type { SwitchContext } from '../../../src/commands/plugin/off/context.ts';
 import { stopGateways } from '../../../src/commands/plugin/off/running-gateways.ts';
 import { Rings } from '../../../src/control/ring/rings.ts';
-import { OFF_WITHIN_MS } from '../../../src/modes/gateway/wind-down.ts';
+import { OFF_WITHIN_MS } from '../../../src/modes/gateway/installation/wind-down.ts';
 import { startAdmin } from '../../../src/report/admin/server.ts';
 import { matches } from '../../matches.ts';
 import { gatewayState } from '../../report/admin/gateway-state.ts';

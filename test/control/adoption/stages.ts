@@ -1,7 +1,7 @@
 /** A stage machine on a fake clock, with a readiness that a test writes, for the tests of this room. */
 
 import type { ManualStep } from '../../../src/control/adoption/manual-step.ts';
-import type { PeerStage } from '../../../src/control/adoption/peer-stages.ts';
+import type { PeerStage } from '../../../src/control/adoption/start/peer-stages.ts';
 import type { Objection, Readiness, Step } from '../../../src/control/adoption/readiness/readiness.ts';
 import type { StageRequest } from '../../../src/control/adoption/stage-guard.ts';
 import {

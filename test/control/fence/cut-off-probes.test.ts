@@ -1,7 +1,7 @@
 /** What a fence sends to an address whose member may be cut off, and what it concludes from the responses. */
 import t, { type Test } from 'tap';
 import { examine } from '../../../src/control/fence/cut-off-probes.ts';
-import type { AddressFacts, ExaminationResult } from '../../../src/control/identity/cut-off-cause.ts';
+import type { AddressFacts, ExaminationResult } from '../../../src/control/identity/cut-off/cut-off-cause.ts';
 import { frame, ping, row } from '../../core/gossip/frames.ts';
 import { matches } from '../../matches.ts';
 import { APP_ADDRESS, GOSSIP_PORT, hex } from './mock-network.ts';

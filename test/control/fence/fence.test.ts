@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import t from 'tap';
-import { predecessorOf } from '../../../src/control/adoption/first-stage.ts';
+import { predecessorOf } from '../../../src/control/adoption/start/first-stage.ts';
 import { NO_RING, type StateFile } from '../../../src/control/adoption/state-file.ts';
 import { NO_ADMISSION_RULES } from '../../../src/core/policy/admission.ts';
 import { parseAddress } from '../../../src/core/protocol/address.ts';

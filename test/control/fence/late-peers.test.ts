@@ -1,6 +1,6 @@
 /** A new fence whose app first dials dead addresses still learns its ring's stage from a live peer. */
 import t, { type Test } from 'tap';
-import { QUERIED_MAX } from '../../../src/control/adoption/starter.ts';
+import { QUERIED_MAX } from '../../../src/control/adoption/start/starter.ts';
 import { ADMIN_PORT, bytesOf, GOSSIP_PORT, hex } from './mock-network.ts';
 import { fenceOfPeer, MockPod } from './mock-pod.ts';
 

@@ -1,8 +1,8 @@
 /** Fences that start together learn their stage only from a fence that knows it. */
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { FULL_ROUNDS_MS } from '../../../src/control/adoption/stage-search.ts';
-import { QUERIED_MAX } from '../../../src/control/adoption/starter.ts';
+import { FULL_ROUNDS_MS } from '../../../src/control/adoption/start/stage-search.ts';
+import { QUERIED_MAX } from '../../../src/control/adoption/start/starter.ts';
 import { openStateFile } from '../../../src/control/adoption/state-file.ts';
 import type { Fence } from '../../../src/control/fence/fence.ts';
 import type { AnsweredFence } from '../../../src/control/probe/fleet.ts';

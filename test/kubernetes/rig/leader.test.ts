@@ -1,7 +1,7 @@
 /** Two real gateways elect a leader and keep the GossipRing objects on a real API server, with the chart's CRD and rights. The nodes with members are played. */
 import t from 'tap';
 import { RING_KIND, ringsPath } from '../../../src/inputs/kubernetes/gossip-ring.ts';
-import { periodOf } from '../../../src/modes/leader/confirmation.ts';
+import { periodOf } from '../../../src/modes/leader/status/confirmation.ts';
 import type { Overview } from '../../../src/report/admin/overview/model.ts';
 import { LAB_TOOLS, requireTools } from '../../lab/tools.ts';
 import { matches, rejects } from '../../matches.ts';

@@ -8,7 +8,7 @@ import { type Clock, SYSTEM_CLOCK } from '../../../src/base/process/clock.ts';
 import { type ApiSettings, createApi } from '../../../src/inputs/kubernetes/api.ts';
 import { createNamespaceWatch } from '../../../src/inputs/kubernetes/namespace-watch.ts';
 import { createPodWatch, listPods, listPodsAt } from '../../../src/inputs/kubernetes/pod-watch.ts';
-import { listMembers } from '../../../src/modes/gateway/member-watch.ts';
+import { listMembers } from '../../../src/modes/gateway/watch/member-watch.ts';
 import { requireTools } from '../../lab/tools.ts';
 import { matches } from '../../matches.ts';
 import { until } from '../../proxy/sockets.ts';

@@ -1,10 +1,10 @@
 import t, { type Test } from 'tap';
-import { firstStage } from '../../../src/control/adoption/first-stage.ts';
+import { firstStage } from '../../../src/control/adoption/start/first-stage.ts';
 import type { Fence } from '../../../src/control/fence/fence.ts';
 import { START_WITHIN_MS } from '../../../src/control/fence/unused-port.ts';
 import type { Pod } from '../../../src/inputs/kubernetes/pod.ts';
-import { PORT_CHECK_INTERVAL_MS } from '../../../src/modes/gateway/app-ports.ts';
-import { RECONCILE_INTERVAL_MS } from '../../../src/modes/gateway/pod-reconciler.ts';
+import { PORT_CHECK_INTERVAL_MS } from '../../../src/modes/gateway/ports/app-ports.ts';
+import { RECONCILE_INTERVAL_MS } from '../../../src/modes/gateway/guard/pod-reconciler.ts';
 import { ringLabelsOf } from '../../../src/modes/gateway/ring-labels.ts';
 import { StartError } from '../../../src/proxy/contract.ts';
 import { wish } from '../../control/adoption/stages.ts';

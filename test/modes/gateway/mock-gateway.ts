@@ -1,7 +1,7 @@
 /** A gateway beside a cluster and a node that the test plays. */
 
 import type { Test } from 'tap';
-import type { FenceStart } from '../../../src/control/adoption/first-stage.ts';
+import type { FenceStart } from '../../../src/control/adoption/start/first-stage.ts';
 import type { Fence } from '../../../src/control/fence/fence.ts';
 import type { Log } from '../../../src/control/telemetry/log/log.ts';
 import type { Stage } from '../../../src/core/policy/stage.ts';
@@ -11,13 +11,13 @@ import { createPodLists, type PodLists } from '../../../src/inputs/discovery/pod
 import { PodRecords } from '../../../src/inputs/discovery/pod-records.ts';
 import type { KubernetesApi } from '../../../src/inputs/kubernetes/api.ts';
 import type { Pod } from '../../../src/inputs/kubernetes/pod.ts';
-import { AppNamings } from '../../../src/modes/gateway/app-namings.ts';
+import { AppNamings } from '../../../src/modes/gateway/members/app-namings.ts';
 import { createGateway } from '../../../src/modes/gateway/gateway.ts';
-import type { Guard } from '../../../src/modes/gateway/guard.ts';
-import type { PodSockets } from '../../../src/modes/gateway/moved-port.ts';
-import type { OtherGateways } from '../../../src/modes/gateway/other-gateways.ts';
-import { createPodIndex } from '../../../src/modes/gateway/pod-index.ts';
-import type { GuardStartContext } from '../../../src/modes/gateway/pod-reconciler.ts';
+import type { Guard } from '../../../src/modes/gateway/guard/guard.ts';
+import type { PodSockets } from '../../../src/modes/gateway/ports/moved-port.ts';
+import type { OtherGateways } from '../../../src/modes/gateway/installation/other-gateways.ts';
+import { createPodIndex } from '../../../src/modes/gateway/watch/pod-index.ts';
+import type { GuardStartContext } from '../../../src/modes/gateway/guard/pod-reconciler.ts';
 import { createGatewayView } from '../../../src/modes/gateway/view.ts';
 import { StartError } from '../../../src/proxy/contract.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';

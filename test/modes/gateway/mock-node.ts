@@ -4,7 +4,7 @@ import type { GatewayFile } from '../../../src/inputs/config/gateway-schema.ts';
 import { PodRecords } from '../../../src/inputs/discovery/pod-records.ts';
 import type { KubernetesApi } from '../../../src/inputs/kubernetes/api.ts';
 import type { GatewayNode } from '../../../src/modes/assembly/gateway-node.ts';
-import type { LocalKnowledge } from '../../../src/modes/gateway/departed-pods.ts';
+import type { LocalKnowledge } from '../../../src/modes/gateway/watch/departed-pods.ts';
 import type { PodKernel } from '../../../src/modes/gateway/node/pod-kernel.ts';
 import type { ProcessState } from '../../../src/report/admin/state.ts';
 import { APP_ADDRESS } from '../../control/fence/mock-network.ts';

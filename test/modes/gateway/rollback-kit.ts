@@ -1,7 +1,7 @@
 import type { Test } from 'tap';
 import type { Stage } from '../../../src/core/policy/stage.ts';
 import type { Pod } from '../../../src/inputs/kubernetes/pod.ts';
-import { AppNamings } from '../../../src/modes/gateway/app-namings.ts';
+import { AppNamings } from '../../../src/modes/gateway/members/app-namings.ts';
 import { setUp } from './mock-gateway.ts';
 import { alertmanagerPod, bitnamiTempoPod, cortexAlertmanagerPod, makePod, podOf } from './pods.ts';
 

@@ -4,7 +4,7 @@ import { gatewaySchema } from '../../../src/inputs/config/gateway-schema.ts';
 import type { WritableApi } from '../../../src/inputs/kubernetes/api.ts';
 import { type RingObject, readRingObject } from '../../../src/inputs/kubernetes/gossip-ring.ts';
 import { Leader } from '../../../src/modes/leader/leader.ts';
-import type { RingStatus } from '../../../src/modes/leader/status.ts';
+import type { RingStatus } from '../../../src/modes/leader/status/status.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
 import { matches } from '../../matches.ts';
 import { ALL_FENCES, NEW_FENCES, OLD_FENCES, start, textsOf } from './rollback-kit.ts';

@@ -1,5 +1,5 @@
 import t from 'tap';
-import type { LocalPod } from '../../../src/modes/gateway/pod-reconciler.ts';
+import type { LocalPod } from '../../../src/modes/gateway/guard/pod-reconciler.ts';
 import { createGatewayView } from '../../../src/modes/gateway/view.ts';
 import { fenceState } from '../../control/fence/state-kit.ts';
 import { podOf, tempoPod } from './pods.ts';

@@ -2,11 +2,11 @@
 import t, { type Test } from 'tap';
 import type { FenceEnv } from '../../../src/control/fence/parts.ts';
 import type { FenceConfig } from '../../../src/inputs/config/resolve.ts';
-import type { LocalPod } from '../../../src/modes/gateway/pod-reconciler.ts';
+import type { LocalPod } from '../../../src/modes/gateway/guard/pod-reconciler.ts';
 import { Follower, ROSTER_TTL_MS } from '../../../src/modes/leader/follower.ts';
-import { FORMER_NODE_KEPT_MS } from '../../../src/modes/leader/former-nodes.ts';
+import { FORMER_NODE_KEPT_MS } from '../../../src/modes/leader/stage/former-nodes.ts';
 import { type NodeReport, type ReportRequest, reportSchema } from '../../../src/modes/leader/messages.ts';
-import type { RingStatus } from '../../../src/modes/leader/status.ts';
+import type { RingStatus } from '../../../src/modes/leader/status/status.ts';
 import { wish } from '../../control/adoption/stages.ts';
 import { bytesOf, hex } from '../../control/fence/mock-network.ts';
 import { gossipOf, MockPod } from '../../control/fence/mock-pod.ts';

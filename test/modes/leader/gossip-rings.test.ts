@@ -18,8 +18,8 @@ import {
   selectedAddresses,
   siblingNodesOf,
 } from '../../../src/modes/leader/gossip-rings.ts';
-import { podDigestsOf } from '../../../src/modes/leader/pod-digests.ts';
-import { digestOf } from '../../../src/modes/leader/status.ts';
+import { podDigestsOf } from '../../../src/modes/leader/status/pod-digests.ts';
+import { digestOf } from '../../../src/modes/leader/status/status.ts';
 import { matches } from '../../matches.ts';
 import { lokiPod, podOf, tempoPod } from '../gateway/pods.ts';
 import { reportedFence, reportedRing } from './reports.ts';

@@ -1,6 +1,6 @@
 /** What gateways report, for the tests of the leader. */
 import type { ReportedFence, ReportedRing } from '../../../src/modes/leader/messages.ts';
-import { digestOf } from '../../../src/modes/leader/status.ts';
+import { digestOf } from '../../../src/modes/leader/status/status.ts';
 
 export const ISOLATED = { kind: 'own', head: 'tempo is isolated', text: '', short: 'Isolated' };
 

@@ -7,7 +7,7 @@ import { gatewaySchema } from '../../../src/inputs/config/gateway-schema.ts';
 import type { WritableApi } from '../../../src/inputs/kubernetes/api.ts';
 import type { RingObject } from '../../../src/inputs/kubernetes/gossip-ring.ts';
 import { DELETE_AFTER_MS, Leader } from '../../../src/modes/leader/leader.ts';
-import { readStatus } from '../../../src/modes/leader/status.ts';
+import { readStatus } from '../../../src/modes/leader/status/status.ts';
 import { createCorrectedClock, createFakeClock } from '../../base/process/fake-clock.ts';
 
 const WALL_MS = Date.UTC(2026, 0, 1);

@@ -1,6 +1,6 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import t from 'tap';
-import { eventsOf } from '../../../src/modes/leader/events.ts';
+import { eventsOf } from '../../../src/modes/leader/status/events.ts';
 import { found } from '../../../src/report/findings/finding.ts';
 import { processFindings } from '../../../src/report/findings/of-process.ts';
 import { VERDICT_KINDS } from '../../../src/report/findings/row.ts';

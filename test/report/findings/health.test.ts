@@ -1,7 +1,7 @@
 /** The findings about a ring's own health, from gossip to the headline and the object. test/interop/health.test.ts has real members. */
 
 import t from 'tap';
-import { eventsOf } from '../../../src/modes/leader/events.ts';
+import { eventsOf } from '../../../src/modes/leader/status/events.ts';
 import { createCorrectedClock } from '../../base/process/fake-clock.ts';
 import { changed, type StateChange } from '../../control/fence/state-kit.ts';
 import { alive, appFrame, dead, ping, recordPair, START_MS } from '../../core/gossip/frames.ts';

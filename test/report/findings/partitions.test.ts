@@ -4,7 +4,7 @@ import t from 'tap';
 import type { FenceState } from '../../../src/control/fence/state.ts';
 import type { RingPod } from '../../../src/control/ring/orphans.ts';
 import type { KvPair } from '../../../src/core/protocol/dskit-ring.ts';
-import { eventsOf } from '../../../src/modes/leader/events.ts';
+import { eventsOf } from '../../../src/modes/leader/status/events.ts';
 import { isNotable } from '../../../src/report/findings/finding.ts';
 import { changed } from '../../control/fence/state-kit.ts';
 import { frame, recordPair, START_MS } from '../../core/gossip/frames.ts';

@@ -2,8 +2,8 @@
 import t from 'tap';
 import type { FenceState } from '../../../src/control/fence/state.ts';
 import { STALE_AFTER_MS } from '../../../src/control/health/stale-sources.ts';
-import type { NodeFacts } from '../../../src/modes/leader/ring-facts.ts';
-import { UNREADY_AFTER_MS } from '../../../src/modes/leader/ring-signals.ts';
+import type { NodeFacts } from '../../../src/modes/leader/status/ring-facts.ts';
+import { UNREADY_AFTER_MS } from '../../../src/modes/leader/status/ring-signals.ts';
 import type { RingOverview } from '../../../src/report/admin/overview/model.ts';
 import { FAILURE_UNEXPLAINED_MS } from '../../../src/report/findings/signals/of-members.ts';
 import { LEADER_SILENT_AFTER_MS } from '../../../src/report/findings/signals/of-setup.ts';

@@ -14,7 +14,7 @@ import { ringView } from '../../../src/commands/cli/watch/ring.ts';
 import type { GatewayStatus } from '../../../src/control/api/status.ts';
 import type { ReportedSignal } from '../../../src/control/api/summaries.ts';
 import { STAGES, type Stage } from '../../../src/core/policy/stage.ts';
-import { eventsOf } from '../../../src/modes/leader/events.ts';
+import { eventsOf } from '../../../src/modes/leader/status/events.ts';
 import type { RingOverview } from '../../../src/report/admin/overview/model.ts';
 import type { ProcessState } from '../../../src/report/admin/state.ts';
 import { statusOf } from '../../../src/report/admin/status.ts';

@@ -4,7 +4,7 @@ import type { Situation } from '../../../src/control/adoption/readiness/situatio
 import type { FenceState } from '../../../src/control/fence/state.ts';
 import { parseCidr } from '../../../src/core/policy/admission.ts';
 import type { Stage } from '../../../src/core/policy/stage.ts';
-import { eventsOf } from '../../../src/modes/leader/events.ts';
+import { eventsOf } from '../../../src/modes/leader/status/events.ts';
 import { nextActionOf } from '../../../src/report/page/next-action.ts';
 import { changed } from '../../control/fence/state-kit.ts';
 import { objectOf, overNodes, overviewAt, RING, troubledFence } from './scenes.ts';

@@ -2,7 +2,7 @@
 
 import t from 'tap';
 import { reportedProblems } from '../../../src/commands/check/reported-problems.ts';
-import { readStatus } from '../../../src/modes/leader/status.ts';
+import { readStatus } from '../../../src/modes/leader/status/status.ts';
 import { matches } from '../../matches.ts';
 import { AppPod } from '../model/pod.ts';
 import { World } from '../model/world.ts';

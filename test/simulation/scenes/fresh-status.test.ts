@@ -5,7 +5,7 @@ import { printFleet } from '../../../src/commands/cli/status/fleet.ts';
 import { printStatus } from '../../../src/commands/cli/status/status.ts';
 import type { Stage } from '../../../src/core/policy/stage.ts';
 import { readPod } from '../../../src/inputs/kubernetes/pod.ts';
-import { podDigestsOf } from '../../../src/modes/leader/pod-digests.ts';
+import { podDigestsOf } from '../../../src/modes/leader/status/pod-digests.ts';
 import { gapsIn } from '../../days/judge.ts';
 import { matches } from '../../matches.ts';
 import { WRITE_TOKEN } from '../model/gateway.ts';

@@ -1,7 +1,7 @@
 /** What the status and the GossipRings tell someone who is on call: whether Ringfence is the cause, and past merges. */
 
 import t from 'tap';
-import { type RingStatus, readStatus } from '../../../src/modes/leader/status.ts';
+import { type RingStatus, readStatus } from '../../../src/modes/leader/status/status.ts';
 import { matches } from '../../matches.ts';
 import { AppPod } from '../model/pod.ts';
 import { World } from '../model/world.ts';

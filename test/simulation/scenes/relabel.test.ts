@@ -1,6 +1,6 @@
 /** A member's pod loses its Kubernetes labels. Each script fails if the ring declares a member dead. */
 import t from 'tap';
-import { DESELECTED_AFTER_MS } from '../../../src/modes/gateway/departed-pods.ts';
+import { DESELECTED_AFTER_MS } from '../../../src/modes/gateway/watch/departed-pods.ts';
 import type { AppPod } from '../model/pod.ts';
 import { Script } from '../script.ts';
 

@@ -1,8 +1,8 @@
 /** What the GossipRing says when one node's kernel refuses the rules. test/netns/gateway-kernel.test.ts has the node's side. */
 
 import t from 'tap';
-import { eventsOf } from '../../../src/modes/leader/events.ts';
-import type { RingStatus } from '../../../src/modes/leader/status.ts';
+import { eventsOf } from '../../../src/modes/leader/status/events.ts';
+import type { RingStatus } from '../../../src/modes/leader/status/status.ts';
 import { matches } from '../../matches.ts';
 import { World } from '../model/world.ts';
 import { SimulatedRing } from '../ring.ts';

@@ -15,8 +15,8 @@ import { suspectedGossipPort } from '../../../inputs/kubernetes/gossip-ports.ts'
 import { listNamespaces } from '../../../inputs/kubernetes/namespace-watch.ts';
 import { ANNOTATION_PREFIX, type Pod } from '../../../inputs/kubernetes/pod.ts';
 import { searchPods } from '../../../inputs/kubernetes/pod-watch.ts';
-import { MEMBER_LABEL } from '../../../modes/gateway/known-apps.ts';
-import { listMembers } from '../../../modes/gateway/member-watch.ts';
+import { MEMBER_LABEL } from '../../../modes/gateway/members/known-apps.ts';
+import { listMembers } from '../../../modes/gateway/watch/member-watch.ts';
 import { hasSidecar, type PodFacts } from '../../../modes/gateway/plan.ts';
 import {
   predictMovedPort,
@@ -25,7 +25,7 @@ import {
   type SurveyedMember,
   surveyPods,
   withNamespaces,
-} from '../../../modes/gateway/survey.ts';
+} from '../../../modes/gateway/members/survey.ts';
 import { movedPortText } from '../../../report/findings/moved-port.ts';
 import { compareText, nameList } from '../../../report/findings/words.ts';
 import { withLargePages } from '../../check/large-lists.ts';

@@ -6,7 +6,7 @@ import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { CliError, EXIT, oneLine } from '../../../base/process/exit.ts';
 import { inLanes } from '../../../base/process/lanes.ts';
-import { allowAllGossip, removeGatewayRules } from '../../../modes/gateway/guard.ts';
+import { allowAllGossip, removeGatewayRules } from '../../../modes/gateway/guard/guard.ts';
 import { openPodKernel } from '../../../modes/gateway/node/pod-kernel.ts';
 import { DEFAULT_ADMIN } from '../../../report/admin/http.ts';
 import { callAdmin } from '../client/admin.ts';

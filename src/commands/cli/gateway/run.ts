@@ -10,7 +10,7 @@ import { createEngines } from '../../../control/fence/engines.ts';
 import { canonicalAddress } from '../../../core/policy/admission.ts';
 import { GatewayAssembly } from '../../../modes/assembly/gateway.ts';
 import type { GatewayNode } from '../../../modes/assembly/gateway-node.ts';
-import { listensIn, readSocketsIn } from '../../../modes/gateway/listeners.ts';
+import { listensIn, readSocketsIn } from '../../../modes/gateway/ports/listeners.ts';
 import { confineProcess } from '../../../modes/gateway/node/confinement.ts';
 import { hasOwnNamespace, watchNetworkNamespaces } from '../../../modes/gateway/node/network-namespaces.ts';
 import { readCniResults } from '../../../modes/gateway/node/node-addresses.ts';

@@ -1,7 +1,7 @@
 /** The one-off pod that changes a node's leftover nftables rules, and how to read its result. No I/O. */
 
 import { fieldsOf, listOf, textOf } from '../../../inputs/kubernetes/fields.ts';
-import { APP_NAME_LABEL } from '../../../modes/gateway/known-apps.ts';
+import { APP_NAME_LABEL } from '../../../modes/gateway/members/known-apps.ts';
 import type { RemovalTarget } from './installation.ts';
 
 export type RemovalRound = 'allow' | 'remove';

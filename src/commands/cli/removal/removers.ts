@@ -7,7 +7,7 @@ import type { Query } from '../../../inputs/kubernetes/api.ts';
 import type { ApiError } from '../../../inputs/kubernetes/api-error.ts';
 import { fieldsOf, listOf, textOf } from '../../../inputs/kubernetes/fields.ts';
 import { listAll } from '../../../inputs/kubernetes/watch.ts';
-import { GATEWAY_PODS, listGatewaysOn } from '../../../modes/gateway/other-gateways.ts';
+import { GATEWAY_PODS, listGatewaysOn } from '../../../modes/gateway/installation/other-gateways.ts';
 import { type ClusterApi, getObject, ignoreStatus, type RemovalContext } from './installation.ts';
 import {
   type RemovalRound,

@@ -5,7 +5,7 @@
 
 import { CliError, EXIT, oneLine } from '../../../base/process/exit.ts';
 import { ANNOTATION_PREFIX } from '../../../inputs/kubernetes/pod.ts';
-import { ANNOTATIONS, parseAnnotation } from '../../../modes/gateway/annotations.ts';
+import { ANNOTATIONS, parseAnnotation } from '../../../modes/gateway/members/annotations.ts';
 import { ManifestError } from '../../../modes/sidecar/manifests/documents.ts';
 import { rewriteManifests } from '../../../modes/sidecar/manifests/manifests.ts';
 import { encodeLike, readInputs } from './files.ts';

@@ -2,7 +2,7 @@
 
 import { sleep } from '../../../base/process/clock.ts';
 import { nodeNameOf, type Pod } from '../../../inputs/kubernetes/pod.ts';
-import { OFF_WITHIN_MS } from '../../../modes/gateway/wind-down.ts';
+import { OFF_WITHIN_MS } from '../../../modes/gateway/installation/wind-down.ts';
 import { listOwnGateways } from '../../cli/removal/installation.ts';
 import type { AllowOn, StopOutcome } from '../../cli/removal/rounds.ts';
 import { lowerInGateway, retireGateway, survey } from '../emergency/scripts.ts';

@@ -6,8 +6,8 @@
  * - May this address gossip with the app? policy/admission.ts and identity/address-owners.ts.
  * - Is this another ring's pod? merge/other-pods.ts and identity/neighbours.ts. Their answer is an input here.
  * - Is this one of our pods, although it sends another label? merge/own-pods.ts. Its answer is an input too.
- * - Is the app at an address ours, although gossip does not show it as alive? identity/cut-off-cause.ts, which also
- *   judges that app's member list (fence/cut-off-probes.ts).
+ * - Is the app at an address ours, although gossip does not show it as alive? identity/cut-off/cut-off-cause.ts, which
+ *   also judges that app's member list (fence/cut-off-probes.ts).
  * - Has an address proved since a given time that it is still ours? fence/repairs.ts.
  * - Would a member be cut off if the cluster label alone no longer allowed it? leader/outside-members.ts.
  */

@@ -11,7 +11,7 @@
  * There is one false positive. Suppose that one of our pods has the same name as another ring's pod, and gets that
  * pod's current or previous address. Our pod is then stripped too, until the API server lists the new address or our
  * pod sends our cluster label. If that takes more than 10 s, the fences tell their apps that the member has left
- * (identity/foreign-removal.ts). The apps accept the member again when the member refutes that report.
+ * (identity/repair/foreign-removal.ts). The apps accept the member again when the member refutes that report.
  *
  * Stripping misses the rings outside `gateway.namespaces`, the instances of deleted pods, and addresses that the
  * gateway has not seen. Serf keeps listing a stripped member as `failed` until `serf force-leave -prune`.

@@ -59,7 +59,7 @@ export interface QuarantineScope {
   readonly passingNames?: readonly string[] | undefined;
   /**
    * Members that run in other rings' pods, and that the fence reports to its app as having left
-   * (identity/foreign-removal.ts). The array is replaced only when its content changes.
+   * (identity/repair/foreign-removal.ts). The array is replaced only when its content changes.
    */
   readonly declaredLeft?: readonly string[] | undefined;
 }

@@ -6,7 +6,7 @@
 import { oneLine } from '../../../base/process/exit.ts';
 import type { Log } from '../../../control/telemetry/log/log.ts';
 import type { Pod } from '../../../inputs/kubernetes/pod.ts';
-import { qualifiedName } from '../survey.ts';
+import { qualifiedName } from '../members/survey.ts';
 import type { NetworkNamespaces } from './network-namespaces.ts';
 
 export interface PreviousPods {

@@ -2,7 +2,7 @@
 import { parse } from 'yaml';
 import { valueAt } from '../../../inputs/config/file/fields.ts';
 import { fieldsOf, listOf, textOf, textsOf } from '../../../inputs/kubernetes/fields.ts';
-import type { Membership } from '../../gateway/membership.ts';
+import type { Membership } from '../../gateway/members/membership.ts';
 import type { ManifestFields } from '../changes.ts';
 import { serviceDnsName } from '../configuration.ts';
 import { CONFIG_ANNOTATION } from '../containers.ts';

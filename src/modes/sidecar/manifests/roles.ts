@@ -2,7 +2,7 @@
 
 import { valueAt } from '../../../inputs/config/file/fields.ts';
 import { textOf } from '../../../inputs/kubernetes/fields.ts';
-import { RELEASE_LABEL } from '../../gateway/known-apps.ts';
+import { RELEASE_LABEL } from '../../gateway/members/known-apps.ts';
 import { type ManifestFields, withValue } from '../changes.ts';
 import { annotationOf, RECORD_ANNOTATION } from '../pod-parts.ts';
 import { blockText } from './block-edits.ts';

@@ -8,7 +8,7 @@ import { shellWord } from '../../../core/protocol/codec/text.ts';
 import { valueAt } from '../../../inputs/config/file/fields.ts';
 import { fieldsOf, listOf, textOf, textsOf } from '../../../inputs/kubernetes/fields.ts';
 import { ANNOTATION_PREFIX, readAnnotations } from '../../../inputs/kubernetes/pod.ts';
-import { knownAppOf, releaseAppKeyOf } from '../../gateway/known-apps.ts';
+import { knownAppOf, releaseAppKeyOf } from '../../gateway/members/known-apps.ts';
 import type { FencedRing } from '../configuration.ts';
 import type { Patched } from '../inject.ts';
 import { isInjected } from '../pod-parts.ts';

@@ -8,7 +8,7 @@ import type { Path } from '../../../inputs/config/problem.ts';
 import { textsOf } from '../../../inputs/kubernetes/fields.ts';
 import { readMeshSettings } from '../../../inputs/kubernetes/mesh.ts';
 import { readAnnotations } from '../../../inputs/kubernetes/pod.ts';
-import { hasMemberLabel, RELEASE_LABEL } from '../../gateway/known-apps.ts';
+import { hasMemberLabel, RELEASE_LABEL } from '../../gateway/members/known-apps.ts';
 import { POD_SECURITY_LABEL } from '../obstacles.ts';
 import { isInjected, recordOf, withoutSidecar } from '../pod-parts.ts';
 import { type InjectionContext, type InjectionTarget, readTarget, type StringMap } from '../target.ts';

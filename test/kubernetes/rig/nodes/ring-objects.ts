@@ -1,5 +1,5 @@
 /** The GossipRing objects on real nodes, by kubectl alone. */
-import type { RingStatus } from '../../../../src/modes/leader/status.ts';
+import type { RingStatus } from '../../../../src/modes/leader/status/status.ts';
 import { type Cluster, PATIENCE_MS } from './cluster.ts';
 import { NAMESPACE, type Ring } from './rings.ts';
 
