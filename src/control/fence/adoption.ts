@@ -21,7 +21,7 @@ import { listsOtherMembers } from '../adoption/readiness/single-member.ts';
 import { hasOtherLabel, type MarksReport } from '../adoption/readiness/situation.ts';
 import { type StageOrigin, stageAbove, whyManualStepNeeded } from '../adoption/stage-guard.ts';
 import { changeText, createStageMachine, type OwnedStageMachine } from '../adoption/stages.ts';
-import type { RingMemory } from '../adoption/state-file.ts';
+import type { RingMemory } from '../adoption/state-format.ts';
 import { IsolationWatch } from '../identity/isolated-app.ts';
 import { portsByAddress } from '../identity/member-ports.ts';
 import type { MissingMember } from '../identity/missing-members.ts';

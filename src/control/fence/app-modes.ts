@@ -18,7 +18,7 @@ import { type Contact, contactOf } from '../../core/gossip/open-joins.ts';
 import { isUnexpectedLabel } from '../../core/policy/learned-label.ts';
 import { escapeBytes } from '../../core/protocol/codec/text.ts';
 import { lacksKeys } from '../../proxy/app.ts';
-import type { LabelVerification } from '../adoption/state-file.ts';
+import type { LabelVerification } from '../adoption/state-format.ts';
 import { LabelTrials, REFUSED_MS } from '../identity/app-label.ts';
 import { type LabelResponse, pingWithLabel } from '../probe/ping.ts';
 import { type ConnectionParts, sendToApp } from './app-connection.ts';

@@ -15,7 +15,7 @@ import { lookupTimesFor } from '../../inputs/config/lookup-times.ts';
 import type { FenceAdmission } from '../../inputs/discovery/admission.ts';
 import type { UnclearPeer } from '../../proxy/contract.ts';
 import { knowsMembers } from '../adoption/readiness/situation.ts';
-import type { RingMemory } from '../adoption/state-file.ts';
+import type { RingMemory } from '../adoption/state-format.ts';
 import { createAddressOwners, createForeignMemberWatch } from '../identity/address-owners.ts';
 import { createAppMembers } from '../identity/app-members.ts';
 import { type FenceClaimOptions, findFenceClaim } from '../identity/fence-claims.ts';

@@ -1,7 +1,7 @@
 /** Keeps the kernel fallback's list of allowed addresses up to date. */
 import { isDeepStrictEqual } from 'node:util';
 import type { KnownAddresses } from '../../proxy/contract.ts';
-import type { RingMemory } from '../adoption/state-file.ts';
+import type { RingMemory } from '../adoption/state-format.ts';
 import type { FenceEvidence } from './evidence.ts';
 import { TABLE_EVERY_MS } from './kernel-path.ts';
 import type { FenceParts } from './parts.ts';

@@ -14,9 +14,10 @@ import type { Absence, DataPath, Fault, FenceContext, Rejection } from '../../pr
 import type { InspectionScheduler } from '../../proxy/inspection/scheduler.ts';
 import type { LabelProofs } from '../../proxy/label-proofs.ts';
 import type { Network } from '../../proxy/network.ts';
-import type { FenceStart, FirstStage } from '../adoption/start/first-stage.ts';
 import type { StepOrder } from '../adoption/manual-step.ts';
-import type { LabelVerification, StateFile } from '../adoption/state-file.ts';
+import type { FenceStart, FirstStage } from '../adoption/start/first-stage.ts';
+import type { StateFile } from '../adoption/state-file.ts';
+import type { LabelVerification } from '../adoption/state-format.ts';
 import type { PushPullAnswer } from '../probe/push-pull.ts';
 import type { SharedAnswers } from '../probe/shared-answers.ts';
 import type { GatewayState } from '../telemetry/gateway-state.ts';

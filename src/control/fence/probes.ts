@@ -2,7 +2,7 @@
 
 import type { Stage } from '../../core/policy/stage.ts';
 import { parseAddress } from '../../core/protocol/address.ts';
-import type { RingMemory } from '../adoption/state-file.ts';
+import type { RingMemory } from '../adoption/state-format.ts';
 import { type AdminAnswer, createAdminClient, createFleet, type Fleet, RECHECK } from '../probe/fleet.ts';
 import { createPinger } from '../probe/ping.ts';
 import { createProber, type Pinger, type Prober } from '../probe/prober.ts';

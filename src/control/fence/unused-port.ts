@@ -12,7 +12,7 @@ import { isWithinOneStage } from '../adoption/readiness/idle.ts';
 import { answerLifeMs } from '../adoption/readiness/situation.ts';
 import { nearestPossible, type StageOrigin } from '../adoption/stage-guard.ts';
 import type { OwnedStageMachine } from '../adoption/stages.ts';
-import { NO_RING, type RingMemory } from '../adoption/state-file.ts';
+import { NO_RING, type RingMemory } from '../adoption/state-format.ts';
 import type { Fleet } from '../probe/fleet.ts';
 import type { FenceParts } from './parts.ts';
 

@@ -8,7 +8,7 @@ import {
   sameMembers,
   updateRemembered,
 } from '../adoption/readiness/remembered.ts';
-import type { RingMemory } from '../adoption/state-file.ts';
+import type { RingMemory } from '../adoption/state-format.ts';
 
 /** How often to check whether members have joined or left. If they have, the file is written immediately. */
 export const MEMBERS_CHECK_INTERVAL_MS = 10_000;

@@ -25,7 +25,7 @@ import { endpointOf } from '../../proxy/addresses.ts';
 import { appSeals, keyOfRing, noteSealOfMember } from '../../proxy/app.ts';
 import type { Endpoint, FenceContext, StreamSettings } from '../../proxy/contract.ts';
 import type { Network } from '../../proxy/network.ts';
-import type { RingMemory } from '../adoption/state-file.ts';
+import type { RingMemory } from '../adoption/state-format.ts';
 import {
   ENCRYPTION_VERSION,
   type MemberStreamOptions,

@@ -4,14 +4,8 @@ import { randomUUID } from 'node:crypto';
 import { chmodSync, mkdirSync, readdirSync, readFileSync, utimesSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import {
-  ABANDONED_AFTER_MS,
-  NO_RING,
-  openStateFile,
-  RETRY_MS,
-  replaceFile,
-  STATE_FILE_MAX_BYTES,
-} from '../../../src/control/adoption/state-file.ts';
+import { ABANDONED_AFTER_MS, openStateFile, RETRY_MS, replaceFile } from '../../../src/control/adoption/state-file.ts';
+import { NO_RING, STATE_FILE_MAX_BYTES } from '../../../src/control/adoption/state-format.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
 import { matches } from '../../matches.ts';
 import { manualStep } from './stages.ts';

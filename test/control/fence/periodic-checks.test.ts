@@ -1,6 +1,7 @@
 /** What a running fence notices, logs and repairs by itself as time passes. */
 import t from 'tap';
-import { NO_RING, type RingMemory, type StateFile } from '../../../src/control/adoption/state-file.ts';
+import type { StateFile } from '../../../src/control/adoption/state-file.ts';
+import { NO_RING, type RingMemory } from '../../../src/control/adoption/state-format.ts';
 import type { Fence } from '../../../src/control/fence/fence.ts';
 import { Rings } from '../../../src/control/ring/rings.ts';
 import { PodDirectory } from '../../../src/core/gossip/merge/pod-directory.ts';

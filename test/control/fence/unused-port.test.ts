@@ -1,6 +1,6 @@
 import t from 'tap';
 import type { StageMachineOptions } from '../../../src/control/adoption/stages.ts';
-import { NO_RING, type RingMemory } from '../../../src/control/adoption/state-file.ts';
+import { NO_RING, type RingMemory } from '../../../src/control/adoption/state-format.ts';
 import { FenceSettings } from '../../../src/control/fence/settings.ts';
 import { START_WITHIN_MS, UnusedPort } from '../../../src/control/fence/unused-port.ts';
 import type { Stage } from '../../../src/core/policy/stage.ts';

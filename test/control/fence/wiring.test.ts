@@ -1,7 +1,8 @@
 /** What the data path and the gossip tell a fence must reach the parts that decide and report. */
 import t from 'tap';
 import { SILENCE_MS } from '../../../src/control/adoption/readiness/single-member.ts';
-import { NO_RING, type RingMemory, type StateFile } from '../../../src/control/adoption/state-file.ts';
+import type { StateFile } from '../../../src/control/adoption/state-file.ts';
+import { NO_RING, type RingMemory } from '../../../src/control/adoption/state-format.ts';
 import type { Fence } from '../../../src/control/fence/fence.ts';
 import { otherPortsNote } from '../../../src/control/fence/unfenced-ports.ts';
 import { parseAddress } from '../../../src/core/protocol/address.ts';

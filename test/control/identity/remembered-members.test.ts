@@ -1,7 +1,7 @@
 /** When a ring is written to the state file, and what is taken from it. */
 import t from 'tap';
 import type { RememberedAddress } from '../../../src/control/adoption/readiness/remembered.ts';
-import type { RingMemory } from '../../../src/control/adoption/state-file.ts';
+import type { RingMemory } from '../../../src/control/adoption/state-format.ts';
 import {
   createRememberedMembers,
   MEMBERS_CHECK_INTERVAL_MS,

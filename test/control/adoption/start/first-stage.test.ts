@@ -1,13 +1,13 @@
 import t from 'tap';
+import type { ManualStep } from '../../../../src/control/adoption/manual-step.ts';
+import type { StageSetting } from '../../../../src/control/adoption/missed-command.ts';
 import {
   firstStage,
   type PodStart,
   type Predecessor,
   type StartFacts,
 } from '../../../../src/control/adoption/start/first-stage.ts';
-import type { ManualStep } from '../../../../src/control/adoption/manual-step.ts';
-import type { StageSetting } from '../../../../src/control/adoption/missed-command.ts';
-import { NO_RING } from '../../../../src/control/adoption/state-file.ts';
+import { NO_RING } from '../../../../src/control/adoption/state-format.ts';
 import type { Stage } from '../../../../src/core/policy/stage.ts';
 import type { FenceConfig } from '../../../../src/inputs/config/resolve.ts';
 import { matches } from '../../../matches.ts';
