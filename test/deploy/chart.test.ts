@@ -6,8 +6,8 @@ import { renderChartSchema, renderLiveSettings, renderMemberSelectors } from '..
 import { monitoringFiles } from '../../scripts/monitoring/files.ts';
 import { VERSION } from '../../src/base/process/version.ts';
 import { parseConfig } from '../../src/inputs/config/load.ts';
-import { TABLE_REVISION } from '../../src/modes/gateway/members/known-apps.ts';
 import { REVISION_LABEL } from '../../src/modes/gateway/installation/other-gateways.ts';
+import { TABLE_REVISION } from '../../src/modes/gateway/members/known-apps.ts';
 import { containing, matches } from '../matches.ts';
 
 const read = (name: string) => readFileSync(`deploy/chart/${name}`, 'utf8');

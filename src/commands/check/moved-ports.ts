@@ -2,8 +2,8 @@
 
 import { groups } from '../../base/process/group-by.ts';
 import type { MovedPort } from '../../control/telemetry/gateway-state.ts';
-import { movedPortOf } from '../../modes/gateway/ports/moved-port.ts';
 import { hasSidecar } from '../../modes/gateway/plan.ts';
+import { movedPortOf } from '../../modes/gateway/ports/moved-port.ts';
 import { movedPortText } from '../../report/findings/moved-port.ts';
 import type { CheckedCluster, Reader } from './cluster.ts';
 import { gossipEndpointsOf } from './endpoints.ts';

@@ -3,8 +3,8 @@
 import { groups } from '../../base/process/group-by.ts';
 import { fieldsOf, listOf } from '../../inputs/kubernetes/fields.ts';
 import { type Pod, readPod } from '../../inputs/kubernetes/pod.ts';
-import { RELEASE_LABEL } from '../../modes/gateway/members/known-apps.ts';
 import { GATEWAY_PODS } from '../../modes/gateway/installation/other-gateways.ts';
+import { RELEASE_LABEL } from '../../modes/gateway/members/known-apps.ts';
 import { commandFor } from '../check/target.ts';
 import { type Cluster, describeCluster } from './context.ts';
 import { explainNoGateways, explainOff } from './inactive.ts';

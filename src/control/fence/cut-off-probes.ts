@@ -15,7 +15,12 @@ import { NODE_STATE, type PushPullNode } from '../../core/protocol/messages.ts';
 import { isForeignMember } from '../adoption/readiness/ownership.ts';
 import { wouldCutOff } from '../adoption/readiness/readiness.ts';
 import { CUT_OFF_MS } from '../identity/cut-off/cut-off.ts';
-import { type AddressFacts, type ExaminationResult, type Reply, shouldHaveFence } from '../identity/cut-off/cut-off-cause.ts';
+import {
+  type AddressFacts,
+  type ExaminationResult,
+  type Reply,
+  shouldHaveFence,
+} from '../identity/cut-off/cut-off-cause.ts';
 import { isAlive, senderRowOf } from '../identity/repair/join-retries.ts';
 import { type AnsweredFence, isOfRing } from '../probe/fleet.ts';
 import { pingAs } from '../probe/ping.ts';

@@ -6,9 +6,9 @@ import type { WritableApi } from '../../inputs/kubernetes/api.ts';
 import type { InspectionScheduler } from '../../proxy/inspection/scheduler.ts';
 import type { AdminOptions, AdminServer } from '../../report/admin/server.ts';
 import type { ProcessState } from '../../report/admin/state.ts';
-import type { PodSockets } from '../gateway/ports/moved-port.ts';
 import type { NetnsListener, NetworkNamespaces } from '../gateway/node/network-namespaces.ts';
 import type { PodKernel } from '../gateway/node/pod-kernel.ts';
+import type { PodSockets } from '../gateway/ports/moved-port.ts';
 import type { ConfigWatch } from '../run/reload.ts';
 
 /** Every `file` parameter is the path of a pod's network namespace, as returned by `NetworkNamespaces.find`. */

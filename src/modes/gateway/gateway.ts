@@ -16,15 +16,8 @@ import type { PodAddresses } from '../../inputs/kubernetes/endpoint-watch.ts';
 import { fieldsOf } from '../../inputs/kubernetes/fields.ts';
 import { objectNameOf } from '../../inputs/kubernetes/gossip-ring.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
-import { appOfMember } from './members/app-namings.ts';
-import { InheritedJoins } from './guard/inherited-joins.ts';
-import { LiveSelection } from './members/live-selection.ts';
-import { MovedPods } from './moved-pods.ts';
-import { type PreviousPods, removeLeftovers } from './node/leftovers.ts';
-import { OpenPorts } from './ports/open-ports.ts';
-import { type PodFacts, type PodOrigin, type PodPlan, planPod, type SpecOf } from './plan.ts';
 import type { ClusterSnapshot } from './cache/pod-file.ts';
-import type { PodIndex } from './watch/pod-index.ts';
+import { InheritedJoins } from './guard/inherited-joins.ts';
 import {
   type LocalPod,
   PodReconciler,
@@ -32,13 +25,20 @@ import {
   RECONCILE_INTERVAL_MS,
   type SharedNodeState,
 } from './guard/pod-reconciler.ts';
-import type { FenceProgress } from './wait/release-decision.ts';
-import { ringAgeOf } from './stage/ring-age.ts';
-import { readRingLabels, withoutLabels } from './ring-labels.ts';
+import { appOfMember } from './members/app-namings.ts';
+import { LiveSelection } from './members/live-selection.ts';
 import { RingLimits } from './members/ring-limits.ts';
+import { MovedPods } from './moved-pods.ts';
+import { type PreviousPods, removeLeftovers } from './node/leftovers.ts';
+import { type PodFacts, type PodOrigin, type PodPlan, planPod, type SpecOf } from './plan.ts';
+import { OpenPorts } from './ports/open-ports.ts';
 import { listPorts } from './ports/ring-ports.ts';
-import { LiveRingServices } from './watch/services.ts';
 import { withSiblingPorts } from './ports/sibling-ports.ts';
+import { readRingLabels, withoutLabels } from './ring-labels.ts';
+import { ringAgeOf } from './stage/ring-age.ts';
+import type { FenceProgress } from './wait/release-decision.ts';
+import type { PodIndex } from './watch/pod-index.ts';
+import { LiveRingServices } from './watch/services.ts';
 
 export interface GatewayOptions extends PodReconcilerOptions {
   /** Returns the current settings. Each reload produces a new object, so callers can detect a reload with `===`. */

@@ -7,9 +7,9 @@
 import { isIPv6 } from 'node:net';
 import { isDeepStrictEqual } from 'node:util';
 import type { EndpointSlice, PodAddresses } from '../../inputs/kubernetes/endpoint-watch.ts';
+import { qualifiedName } from './members/survey.ts';
 import type { NetworkNamespaces } from './node/network-namespaces.ts';
 import type { CniResult, NodeAddresses } from './node/node-addresses.ts';
-import { qualifiedName } from './members/survey.ts';
 
 /** A pod from the pod list, or from an EndpointSlice, whose UIDs the gateway does not keep. */
 type ListedPod = PodAddresses & { readonly uid?: string };

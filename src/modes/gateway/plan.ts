@@ -14,13 +14,13 @@ import { matchesAsCopy, originalLabels } from '../../inputs/kubernetes/copies.ts
 import { type MeshSettings, meshOf, whyMeshTakes } from '../../inputs/kubernetes/mesh.ts';
 import { ANNOTATION_PREFIX, type Pod } from '../../inputs/kubernetes/pod.ts';
 import { essentialError, type PodAnnotations, parseAnnotations, ringSettingsOf } from './members/annotations.ts';
-import { birthStageOf, type ConfiguredStage, configuredStageOf, stageSettings } from './stage/configured-stage.ts';
-import { settingsForDiscoveredRing } from './stage/discovered-rings.ts';
-import { extraRings } from './ports/extra-ports.ts';
 import { APP_RING_TEMPLATE, type KnownApp } from './members/known-apps.ts';
 import { type Failure, findMemberships, type Membership } from './members/membership.ts';
-import { fenceLabelsOf, type RingLabels, withoutLabels } from './ring-labels.ts';
 import { RingLimits } from './members/ring-limits.ts';
+import { extraRings } from './ports/extra-ports.ts';
+import { fenceLabelsOf, type RingLabels, withoutLabels } from './ring-labels.ts';
+import { birthStageOf, type ConfiguredStage, configuredStageOf, stageSettings } from './stage/configured-stage.ts';
+import { settingsForDiscoveredRing } from './stage/discovered-rings.ts';
 
 /** How a pod was discovered (selection.ts). Empty for a pod that matches the selector or has MEMBER_LABEL. */
 export interface PodOrigin {

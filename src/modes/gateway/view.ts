@@ -5,9 +5,9 @@ import { escapeText } from '../../core/protocol/codec/text.ts';
 import type { ReleasePods } from '../../inputs/kubernetes/release-pods.ts';
 import type { Watch } from '../../inputs/kubernetes/watch.ts';
 import type { Gateway } from './gateway.ts';
-import type { PodIndex } from './watch/pod-index.ts';
 import type { LocalPod } from './guard/pod-reconciler.ts';
 import { qualifiedName } from './members/survey.ts';
+import type { PodIndex } from './watch/pod-index.ts';
 
 interface ViewOptions {
   readonly node: string;

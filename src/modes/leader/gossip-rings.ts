@@ -8,14 +8,14 @@ import { type RingSpec, readRingSpec } from '../../inputs/config/ring-spec.ts';
 import { isCopy, matchesAsCopy } from '../../inputs/kubernetes/copies.ts';
 import { listOf, textOf } from '../../inputs/kubernetes/fields.ts';
 import { handoversOf, objectNameOf, type RingObject, rulingFirst } from '../../inputs/kubernetes/gossip-ring.ts';
-import { BY_SELECTOR, isBySelector, membersByApp, namingOf } from '../gateway/members/app-namings.ts';
 import type { PlannedMember } from '../gateway/gateway.ts';
+import { BY_SELECTOR, isBySelector, membersByApp, namingOf } from '../gateway/members/app-namings.ts';
 import { appNameIn, RELEASE_LABEL } from '../gateway/members/known-apps.ts';
-import { planPod } from '../gateway/plan.ts';
 import { qualifiedName } from '../gateway/members/survey.ts';
 import { appsNeedingOwnRing } from '../gateway/members/umbrella.ts';
-import type { NodeFacts, RingFacts } from './status/ring-facts.ts';
+import { planPod } from '../gateway/plan.ts';
 import type { LabelFacts } from './ring-label.ts';
+import type { NodeFacts, RingFacts } from './status/ring-facts.ts';
 import { digestOf, type RingStatus, readStatus } from './status/status.ts';
 
 const APP_MAX_BYTES = 63;

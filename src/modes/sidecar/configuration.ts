@@ -6,8 +6,8 @@ import { ConfigError, parseConfig } from '../../inputs/config/load.ts';
 import { fieldsOf, listOf } from '../../inputs/kubernetes/fields.ts';
 import { ANNOTATION_PREFIX } from '../../inputs/kubernetes/pod.ts';
 import type { AnnotationValues } from '../gateway/members/annotations.ts';
-import { podTemplateInstruction, uncoveredPortAdvice, uncoveredPorts } from '../gateway/ports/extra-ports.ts';
 import { expandTemplate, type Failure, type Membership } from '../gateway/members/membership.ts';
+import { podTemplateInstruction, uncoveredPortAdvice, uncoveredPorts } from '../gateway/ports/extra-ports.ts';
 import type { ManifestFields } from './changes.ts';
 import { MOUNTS } from './containers.ts';
 import {

@@ -9,7 +9,6 @@ import type { MeshSettings } from '../../inputs/kubernetes/mesh.ts';
 import { ANNOTATION_PREFIX, type Pod, readPod } from '../../inputs/kubernetes/pod.ts';
 import { readPortFlag } from '../../inputs/kubernetes/port-flags.ts';
 import { type AnnotationValues, type PodAnnotations, parseAnnotations } from '../gateway/members/annotations.ts';
-import { extraRings } from '../gateway/ports/extra-ports.ts';
 import {
   APP_NAME_LABEL,
   COMPONENT_LABEL,
@@ -20,6 +19,7 @@ import {
   RELEASE_LABEL,
 } from '../gateway/members/known-apps.ts';
 import { type Failure, findMemberships, listedPorts, type Membership } from '../gateway/members/membership.ts';
+import { extraRings } from '../gateway/ports/extra-ports.ts';
 import type { ManifestFields } from './changes.ts';
 
 export type StringMap = Readonly<Record<string, string>>;

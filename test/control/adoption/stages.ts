@@ -1,7 +1,6 @@
 /** A stage machine on a fake clock, with a readiness that a test writes, for the tests of this room. */
 
 import type { ManualStep } from '../../../src/control/adoption/manual-step.ts';
-import type { PeerStage } from '../../../src/control/adoption/start/peer-stages.ts';
 import type { Objection, Readiness, Step } from '../../../src/control/adoption/readiness/readiness.ts';
 import type { StageRequest } from '../../../src/control/adoption/stage-guard.ts';
 import {
@@ -9,6 +8,7 @@ import {
   type StageChange,
   type StageMachineOptions,
 } from '../../../src/control/adoption/stages.ts';
+import type { PeerStage } from '../../../src/control/adoption/start/peer-stages.ts';
 import type { Stage } from '../../../src/core/policy/stage.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
 

@@ -5,8 +5,8 @@ import * as fc from 'fast-check';
 import type { Test } from 'tap';
 import t from 'tap';
 import { SYSTEM_CLOCK } from '../../../src/base/process/clock.ts';
-import type { PeerStage } from '../../../src/control/adoption/start/peer-stages.ts';
 import { currentStageOf } from '../../../src/control/adoption/readiness/evidence.ts';
+import type { PeerStage } from '../../../src/control/adoption/start/peer-stages.ts';
 import { BRIEF_ADOPTION_PATH } from '../../../src/control/api/peer-fence.ts';
 import { NO_LEADER, type RingLeader } from '../../../src/control/fence/leader.ts';
 import {

@@ -25,8 +25,8 @@ import {
   SIGNATURE_HEADER,
   signReport,
 } from '../../../src/modes/leader/messages.ts';
-import { digestOf, type RingStatus } from '../../../src/modes/leader/status/status.ts';
 import { needsStep } from '../../../src/modes/leader/stage/step.ts';
+import { digestOf, type RingStatus } from '../../../src/modes/leader/status/status.ts';
 import { reportedFence, reportedRing } from '../../modes/leader/reports.ts';
 import { type ApiServer, startApiServer } from './api-server.ts';
 import { CHART, helm, type KubernetesObject } from './tools.ts';

@@ -3,10 +3,10 @@ import t from 'tap';
 import { parseConfig } from '../../../src/inputs/config/load.ts';
 import { selectorWithCopies } from '../../../src/inputs/kubernetes/copies.ts';
 import { AppNamings, type AppRecord } from '../../../src/modes/gateway/members/app-namings.ts';
-import { policiesFor } from '../../../src/modes/gateway/network-policy.ts';
-import { planPod } from '../../../src/modes/gateway/plan.ts';
 import { selectPods } from '../../../src/modes/gateway/members/selection.ts';
 import { surveyPods } from '../../../src/modes/gateway/members/survey.ts';
+import { policiesFor } from '../../../src/modes/gateway/network-policy.ts';
+import { planPod } from '../../../src/modes/gateway/plan.ts';
 import { listRings, ringsWithCopies } from '../../../src/modes/leader/gossip-rings.ts';
 import { makePod, podOf } from './pods.ts';
 

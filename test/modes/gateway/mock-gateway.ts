@@ -11,14 +11,14 @@ import { createPodLists, type PodLists } from '../../../src/inputs/discovery/pod
 import { PodRecords } from '../../../src/inputs/discovery/pod-records.ts';
 import type { KubernetesApi } from '../../../src/inputs/kubernetes/api.ts';
 import type { Pod } from '../../../src/inputs/kubernetes/pod.ts';
-import { AppNamings } from '../../../src/modes/gateway/members/app-namings.ts';
 import { createGateway } from '../../../src/modes/gateway/gateway.ts';
 import type { Guard } from '../../../src/modes/gateway/guard/guard.ts';
-import type { PodSockets } from '../../../src/modes/gateway/ports/moved-port.ts';
-import type { OtherGateways } from '../../../src/modes/gateway/installation/other-gateways.ts';
-import { createPodIndex } from '../../../src/modes/gateway/watch/pod-index.ts';
 import type { GuardStartContext } from '../../../src/modes/gateway/guard/pod-reconciler.ts';
+import type { OtherGateways } from '../../../src/modes/gateway/installation/other-gateways.ts';
+import { AppNamings } from '../../../src/modes/gateway/members/app-namings.ts';
+import type { PodSockets } from '../../../src/modes/gateway/ports/moved-port.ts';
 import { createGatewayView } from '../../../src/modes/gateway/view.ts';
+import { createPodIndex } from '../../../src/modes/gateway/watch/pod-index.ts';
 import { StartError } from '../../../src/proxy/contract.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
 import { machineAt } from '../../control/adoption/stages.ts';

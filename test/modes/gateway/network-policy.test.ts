@@ -2,8 +2,8 @@ import t from 'tap';
 import { parseConfig } from '../../../src/inputs/config/load.ts';
 import { readPodPorts } from '../../../src/inputs/kubernetes/declared-ports.ts';
 import { fieldsOf } from '../../../src/inputs/kubernetes/fields.ts';
-import { policiesFor, portLimitWarning } from '../../../src/modes/gateway/network-policy.ts';
 import { surveyPods } from '../../../src/modes/gateway/members/survey.ts';
+import { policiesFor, portLimitWarning } from '../../../src/modes/gateway/network-policy.ts';
 import { matches } from '../../matches.ts';
 import { alertmanagerPod, consulServerPod, lokiPod, makePod, podOf, tempoPod } from './pods.ts';
 

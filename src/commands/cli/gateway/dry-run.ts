@@ -16,8 +16,6 @@ import { listNamespaces } from '../../../inputs/kubernetes/namespace-watch.ts';
 import { ANNOTATION_PREFIX, type Pod } from '../../../inputs/kubernetes/pod.ts';
 import { searchPods } from '../../../inputs/kubernetes/pod-watch.ts';
 import { MEMBER_LABEL } from '../../../modes/gateway/members/known-apps.ts';
-import { listMembers } from '../../../modes/gateway/watch/member-watch.ts';
-import { hasSidecar, type PodFacts } from '../../../modes/gateway/plan.ts';
 import {
   predictMovedPort,
   qualifiedName,
@@ -26,6 +24,8 @@ import {
   surveyPods,
   withNamespaces,
 } from '../../../modes/gateway/members/survey.ts';
+import { hasSidecar, type PodFacts } from '../../../modes/gateway/plan.ts';
+import { listMembers } from '../../../modes/gateway/watch/member-watch.ts';
 import { movedPortText } from '../../../report/findings/moved-port.ts';
 import { compareText, nameList } from '../../../report/findings/words.ts';
 import { withLargePages } from '../../check/large-lists.ts';

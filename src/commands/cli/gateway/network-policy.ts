@@ -5,8 +5,8 @@
 import { stringify } from 'yaml';
 import { EXIT } from '../../../base/process/exit.ts';
 import { listPodPorts } from '../../../inputs/kubernetes/declared-ports.ts';
-import { policiesFor, portLimitWarning } from '../../../modes/gateway/network-policy.ts';
 import { surveyPods } from '../../../modes/gateway/members/survey.ts';
+import { policiesFor, portLimitWarning } from '../../../modes/gateway/network-policy.ts';
 import { withLargePages } from '../../check/large-lists.ts';
 import { expectGateway, readConfigFile } from '../config.ts';
 import { exitOnApiError, openApi, readPods } from './dry-run.ts';

@@ -10,8 +10,8 @@ import { listRingObjects, type RingObject } from '../../../inputs/kubernetes/gos
 import { type InstallationName, switchPathOf } from '../../../inputs/kubernetes/off-switch.ts';
 import type { Pod } from '../../../inputs/kubernetes/pod.ts';
 import { listPods } from '../../../inputs/kubernetes/pod-watch.ts';
-import { RELEASE_LABEL } from '../../../modes/gateway/members/known-apps.ts';
 import { GATEWAY_PODS } from '../../../modes/gateway/installation/other-gateways.ts';
+import { RELEASE_LABEL } from '../../../modes/gateway/members/known-apps.ts';
 import type { ApiConnection } from '../../check/connection.ts';
 import type { RecordedInstallation } from '../../check/recorded-installation.ts';
 

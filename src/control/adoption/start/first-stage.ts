@@ -5,9 +5,9 @@ import { highestOf, isBelow, lowestOf, type Stage } from '../../../core/policy/s
 import type { FenceConfig } from '../../../inputs/config/resolve.ts';
 import { afterOtherChange, endedLocally, type ManualStep } from '../manual-step.ts';
 import { endsCommand, stageSettingOf } from '../missed-command.ts';
-import { type PeerStage, stagesWith } from './peer-stages.ts';
 import { areFarApart, nearestPossible, type StageMachine, type StageOrigin, stageBelow } from '../stage-guard.ts';
 import type { StateFile } from '../state-file.ts';
+import { type PeerStage, stagesWith } from './peer-stages.ts';
 
 /** The fence that a new one replaces in the same process. */
 export interface Predecessor {

@@ -6,9 +6,9 @@
 
 import type { Clock } from '../../../base/process/clock.ts';
 import { STAGES, type Stage } from '../../../core/policy/stage.ts';
+import { areFarApart } from '../stage-guard.ts';
 import type { FirstStage } from './first-stage.ts';
 import { type PeerStage, stagesWith } from './peer-stages.ts';
-import { areFarApart } from '../stage-guard.ts';
 
 /** The maximum number of addresses to query at a time. Each needs a connection. */
 export const QUERIED_MAX = 8;

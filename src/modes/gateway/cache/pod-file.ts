@@ -12,8 +12,8 @@ import type { EndpointSlice, PodAddresses } from '../../../inputs/kubernetes/end
 import { fieldsOf, textsOf } from '../../../inputs/kubernetes/fields.ts';
 import type { Pod } from '../../../inputs/kubernetes/pod.ts';
 import type { Service } from '../../../inputs/kubernetes/service-watch.ts';
-import { type AppRecord, NAMINGS } from '../members/app-namings.ts';
 import type { OtherGateways } from '../installation/other-gateways.ts';
+import { type AppRecord, NAMINGS } from '../members/app-namings.ts';
 import { PodFileStore } from './pod-file-store.ts';
 
 const VERSION = 1;

@@ -19,9 +19,9 @@ import type { Family } from '../../../proxy/transparent/syscalls.ts';
 import type { AdminServer } from '../../../report/admin/server.ts';
 import { startFence } from '../../run/process.ts';
 import type { PodKernel, PortInterceptionWatch } from '../node/pod-kernel.ts';
-import { type PodApiEnv, startPeerApi } from './pod-api.ts';
 import { RingPortTracker } from '../ports/ring-port-tracker.ts';
 import type { ListedPorts } from '../ports/ring-ports.ts';
+import { type PodApiEnv, startPeerApi } from './pod-api.ts';
 import { hasRingReached, isObserving, type RulesWatch, testFenceRules, watchRules } from './rules-watch.ts';
 import { deferStartLog } from './start-log.ts';
 

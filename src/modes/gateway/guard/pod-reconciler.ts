@@ -20,18 +20,18 @@ import { StartError } from '../../../proxy/contract.ts';
 import { takenText } from '../../../proxy/transparent/kernel/port-watch.ts';
 import type { Family } from '../../../proxy/transparent/syscalls.ts';
 import type { AppNamings } from '../members/app-namings.ts';
-import { AppPorts, type PortChecks } from '../ports/app-ports.ts';
-import { fenceStarts } from '../stage/fence-starts.ts';
-import type { Guard } from './guard.ts';
-import type { InheritedJoins } from './inherited-joins.ts';
 import { appIdOf } from '../members/known-apps.ts';
-import { applyLiveSettings, differsOnlyInStage } from './live-settings.ts';
 import type { NetworkNamespaces } from '../node/network-namespaces.ts';
 import type { NodeAddresses } from '../node/node-addresses.ts';
 import { hasStaleAddress, netnsPathOf, type Placement } from '../placement.ts';
 import type { PodFacts, PodPlan } from '../plan.ts';
-import type { FenceProgress } from '../wait/release-decision.ts';
+import { AppPorts, type PortChecks } from '../ports/app-ports.ts';
 import type { ListedPorts } from '../ports/ring-ports.ts';
+import { fenceStarts } from '../stage/fence-starts.ts';
+import type { FenceProgress } from '../wait/release-decision.ts';
+import type { Guard } from './guard.ts';
+import type { InheritedJoins } from './inherited-joins.ts';
+import { applyLiveSettings, differsOnlyInStage } from './live-settings.ts';
 import { familyOf, gossipFamilies } from './rules-watch.ts';
 
 /** How often each pod is reconciled: its nftables rules are checked, and failed attempts to fence it are retried. */

@@ -21,8 +21,8 @@ import type { GatewayFile } from '../../../inputs/config/gateway-schema.ts';
 import { resolveFence } from '../../../inputs/config/resolve.ts';
 import { findUnusableFiles } from '../../../inputs/config/secrets/unusable-files.ts';
 import type { LocalPod } from '../guard/pod-reconciler.ts';
-import type { PreviousGateway } from './predecessors.ts';
 import { qualifiedName } from '../members/survey.ts';
+import type { PreviousGateway } from './predecessors.ts';
 
 /**
  * How long the gateway delays readiness while it waits for all pods to be fenced. The time starts at the first

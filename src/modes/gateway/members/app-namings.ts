@@ -13,8 +13,8 @@ import { memoize } from '../../../base/process/memoize.ts';
 import type { GatewayFile } from '../../../inputs/config/gateway-schema.ts';
 import { COPY_SUFFIXES } from '../../../inputs/kubernetes/copies.ts';
 import type { Pod } from '../../../inputs/kubernetes/pod.ts';
-import { appIdOf } from './known-apps.ts';
 import type { PodOrigin, PodPlan } from '../plan.ts';
+import { appIdOf } from './known-apps.ts';
 
 /**
  * The ways in which a ring can get its name:

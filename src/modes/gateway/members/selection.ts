@@ -19,11 +19,11 @@ import { matchesAsCopy } from '../../../inputs/kubernetes/copies.ts';
 import { objectNameOf } from '../../../inputs/kubernetes/gossip-ring.ts';
 import { ANNOTATION_PREFIX, type Pod } from '../../../inputs/kubernetes/pod.ts';
 import { matchesSelector } from '../../../inputs/kubernetes/selector.ts';
+import type { OtherGateways } from '../installation/other-gateways.ts';
+import { hasSidecar, type PodOrigin, type PodPlan } from '../plan.ts';
 import { type AppNamings, type AppRecord, keepsFencesOutsideSelector, type Naming } from './app-namings.ts';
 import { appIdOf, hasMemberLabel, knownAppOf, releaseAppKeyOf, TABLE_REVISION } from './known-apps.ts';
 import { gossipPorts, listedPorts, type Membership } from './membership.ts';
-import type { OtherGateways } from '../installation/other-gateways.ts';
-import { hasSidecar, type PodOrigin, type PodPlan } from '../plan.ts';
 import { appsNeedingOwnRing } from './umbrella.ts';
 
 const NO_APP = '';

@@ -6,10 +6,10 @@ import type { FenceConfig } from '../../../inputs/config/resolve.ts';
 import type { Namespace } from '../../../inputs/kubernetes/namespace-watch.ts';
 import type { Pod } from '../../../inputs/kubernetes/pod.ts';
 import { compareText } from '../../../report/findings/words.ts';
-import { adviceForGateway, uncoveredPorts } from '../ports/extra-ports.ts';
-import { APP_NAME_LABEL, appNameIn } from './known-apps.ts';
-import { movedPortOf, portInArguments } from '../ports/moved-port.ts';
 import { forecastPod, type PodFacts, type PodOrigin, type PodPlan } from '../plan.ts';
+import { adviceForGateway, uncoveredPorts } from '../ports/extra-ports.ts';
+import { movedPortOf, portInArguments } from '../ports/moved-port.ts';
+import { APP_NAME_LABEL, appNameIn } from './known-apps.ts';
 import { selectPods } from './selection.ts';
 
 export interface Survey {

@@ -8,9 +8,9 @@
 
 import { groups } from '../../../base/process/group-by.ts';
 import type { Pod } from '../../../inputs/kubernetes/pod.ts';
+import { hasSidecar } from '../plan.ts';
 import type { Naming } from './app-namings.ts';
 import { appNameIn, appNamesOf, hasMemberLabel, KNOWN_APPS, RELEASE_LABEL } from './known-apps.ts';
-import { hasSidecar } from '../plan.ts';
 
 /**
  * The apps that get separate rings when they share a Helm release. Apps that were added to KNOWN_APPS after its first

@@ -12,8 +12,8 @@ import type { FenceConfig, TransparentMode } from '../../../inputs/config/resolv
 import type { Pod } from '../../../inputs/kubernetes/pod.ts';
 import { knownAppOf } from '../members/known-apps.ts';
 import type { Membership } from '../members/membership.ts';
-import { GossipPortSearch, movedPortOf, READ_INTERVAL_MS, type SocketReader } from './moved-port.ts';
 import type { PodFacts, PodPlan } from '../plan.ts';
+import { GossipPortSearch, movedPortOf, READ_INTERVAL_MS, type SocketReader } from './moved-port.ts';
 
 /**
  * A pod counts as new for this long. Apps open their ports at startup, so the gateway checks a new pod's ports more

@@ -5,10 +5,10 @@
  */
 
 import type { UnfencedPort } from '../../../control/telemetry/gateway-state.ts';
+import { qualifiedName } from '../members/survey.ts';
+import type { PodFacts, PodPlan } from '../plan.ts';
 import type { ListenerCheck } from './app-ports.ts';
 import { adviceForGateway, uncoveredPorts } from './extra-ports.ts';
-import type { PodFacts, PodPlan } from '../plan.ts';
-import { qualifiedName } from '../members/survey.ts';
 
 /**
  * The interval between checks of a pod's open ports. A pod is checked sooner if its PodPlan (the fences that it should

@@ -3,13 +3,18 @@
  * initial stages.
  */
 
-import { type FenceStart, type PodStart, predecessorOf, type RingAge } from '../../../control/adoption/start/first-stage.ts';
+import {
+  type FenceStart,
+  type PodStart,
+  predecessorOf,
+  type RingAge,
+} from '../../../control/adoption/start/first-stage.ts';
 import type { Fence } from '../../../control/fence/fence.ts';
 import { type LearnedLabel, learnedAt } from '../../../core/policy/learned-label.ts';
 import { sameBytes } from '../../../core/protocol/label.ts';
 import type { FenceConfig } from '../../../inputs/config/resolve.ts';
-import { isExtraFence } from '../ports/extra-ports.ts';
 import type { JoinsByRing } from '../guard/inherited-joins.ts';
+import { isExtraFence } from '../ports/extra-ports.ts';
 
 export interface PodStartFacts extends Omit<PodStart, 'isExtraPort' | 'ringAge' | 'annotatedStage'> {
   /** The pod's previous fences. */

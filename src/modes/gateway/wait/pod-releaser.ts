@@ -7,13 +7,13 @@ import type { GatewayFile } from '../../../inputs/config/gateway-schema.ts';
 import type { Pod } from '../../../inputs/kubernetes/pod.ts';
 import type { PodWatch } from '../../../inputs/kubernetes/pod-watch.ts';
 import type { AdminServer } from '../../../report/admin/server.ts';
-import type { ClusterWatch } from '../watch/cluster-watch.ts';
 import type { Gateway } from '../gateway.ts';
+import { qualifiedName } from '../members/survey.ts';
 import type { NetworkNamespaces } from '../node/network-namespaces.ts';
 import type { NodeAddresses } from '../node/node-addresses.ts';
 import { hasStaleAddress } from '../placement.ts';
+import type { ClusterWatch } from '../watch/cluster-watch.ts';
 import { decideReleases, type Release } from './release-decision.ts';
-import { qualifiedName } from '../members/survey.ts';
 
 const TICK_MS = 500;
 

@@ -5,10 +5,10 @@
 
 import type { GatewayFile } from '../../../inputs/config/gateway-schema.ts';
 import type { Pod } from '../../../inputs/kubernetes/pod.ts';
-import { appIdOf } from '../members/known-apps.ts';
-import { isMemberByLabels, siblingAppOf } from './may-wait.ts';
 import type { ClusterSnapshot } from '../cache/pod-file.ts';
+import { appIdOf } from '../members/known-apps.ts';
 import { isSelected } from '../members/selection.ts';
+import { isMemberByLabels, siblingAppOf } from './may-wait.ts';
 
 /** The CNI result that shows who owns an address is written shortly after the network namespace gets that address. */
 const SKIPPED_DELAY_MS = 1_000;

@@ -16,15 +16,15 @@ import type { PodWatch } from '../../../inputs/kubernetes/pod-watch.ts';
 import { matchesSelector } from '../../../inputs/kubernetes/selector.ts';
 import { createServiceWatch, type Service } from '../../../inputs/kubernetes/service-watch.ts';
 import type { Watch } from '../../../inputs/kubernetes/watch.ts';
-import type { AppNamings, AppRecord } from '../members/app-namings.ts';
-import { DepartedPods, type LocalKnowledge } from './departed-pods.ts';
-import { appIdOf, hasMemberLabel } from '../members/known-apps.ts';
-import { createMemberWatch, type MemberWatch } from './member-watch.ts';
-import { isGossipPort } from '../members/membership.ts';
-import { GATEWAY_PODS, watchOtherGateways } from '../installation/other-gateways.ts';
 import { type ClusterSnapshot, openPodFile, type PodFile } from '../cache/pod-file.ts';
-import type { PodHistory } from './pod-history.ts';
+import { GATEWAY_PODS, watchOtherGateways } from '../installation/other-gateways.ts';
+import type { AppNamings, AppRecord } from '../members/app-namings.ts';
+import { appIdOf, hasMemberLabel } from '../members/known-apps.ts';
+import { isGossipPort } from '../members/membership.ts';
 import { rememberOutsideMembers } from '../stage/ring-age.ts';
+import { DepartedPods, type LocalKnowledge } from './departed-pods.ts';
+import { createMemberWatch, type MemberWatch } from './member-watch.ts';
+import type { PodHistory } from './pod-history.ts';
 
 /** How long the gateway waits for the API server before it falls back to the pods that are cached on disk. */
 const API_WAIT_MS = 5_000;

@@ -9,9 +9,9 @@ import { Differences, type LiveRows, LiveUnion, type Rows } from '../../../base/
 import type { Log } from '../../../control/telemetry/log/log.ts';
 import { CONFIRM_INTERVAL_MS, type PodRecords } from '../../../inputs/discovery/pod-records.ts';
 import type { Pod } from '../../../inputs/kubernetes/pod.ts';
-import type { MemberWatch } from './member-watch.ts';
-import type { NetworkNamespaces } from '../node/network-namespaces.ts';
 import { qualifiedName } from '../members/survey.ts';
+import type { NetworkNamespaces } from '../node/network-namespaces.ts';
+import type { MemberWatch } from './member-watch.ts';
 
 /** How long the API server must show a pod without the watched Kubernetes labels before the pod is dropped. */
 export const DESELECTED_AFTER_MS = 2 * CONFIRM_INTERVAL_MS;

@@ -15,9 +15,9 @@ import type { EndpointSlice } from '../../../inputs/kubernetes/endpoint-watch.ts
 import type { Pod } from '../../../inputs/kubernetes/pod.ts';
 import { appNameIn, RELEASE_LABEL } from '../members/known-apps.ts';
 import type { Membership } from '../members/membership.ts';
+import { qualifiedName, whyMayBeSeveralRings } from '../members/survey.ts';
 import type { PodPlan } from '../plan.ts';
 import { createPodHistory, type PodHistory } from './pod-history.ts';
-import { qualifiedName, whyMayBeSeveralRings } from '../members/survey.ts';
 
 interface IndexedPod {
   readonly pod: Pick<

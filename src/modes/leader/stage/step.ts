@@ -6,9 +6,9 @@
 import { recordSafeCheck, type Settling } from '../../../control/adoption/settling.ts';
 import { stageAbove, stageBelow } from '../../../control/adoption/stage-guard.ts';
 import { highestOf, isBelow, lowestOf, STAGES, type Stage } from '../../../core/policy/stage.ts';
-import { reachedStageOf } from './fleet-steps.ts';
 import type { ReportedFence } from '../messages.ts';
 import type { RingStatus } from '../status/status.ts';
+import { reachedStageOf } from './fleet-steps.ts';
 import { type TargetStage, type TargetStageFacts, targetStageOf } from './target-stage.ts';
 
 export type RingStageChange = NonNullable<RingStatus['step']>;

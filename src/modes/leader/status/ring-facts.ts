@@ -4,9 +4,9 @@ import type { RingSpec } from '../../../inputs/config/ring-spec.ts';
 import type { Finding } from '../../../report/findings/finding.ts';
 import type { ReportedRing } from '../messages.ts';
 import type { LabelFacts } from '../ring-label.ts';
-import type { FleetStepFields, RingStatus, WaitingPod } from './status.ts';
 import type { TargetStageFacts } from '../stage/target-stage.ts';
 import type { UnfencedStarts } from '../wait/unfenced-starts.ts';
+import type { FleetStepFields, RingStatus, WaitingPod } from './status.ts';
 
 export interface NodeFacts extends FleetStepFields {
   /** The node's name, escaped. */

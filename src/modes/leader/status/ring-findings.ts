@@ -10,10 +10,10 @@ import { labelSplitFinding } from '../../../report/handover/label-split.ts';
 import type { RingObservation, VerdictFacts } from '../../../report/verdict/facts.ts';
 import { receivedObservation } from '../../../report/verdict/received.ts';
 import type { ReportedRing } from '../messages.ts';
-import type { NodeFacts, RingFacts } from './ring-facts.ts';
-import type { RingStatus, WaitingPod } from './status.ts';
 import type { StepDecision } from '../stage/step.ts';
 import { finalStageOf } from '../stage/target-stage.ts';
+import type { NodeFacts, RingFacts } from './ring-facts.ts';
+import type { RingStatus, WaitingPod } from './status.ts';
 
 export function verdictFactsOf(
   facts: RingFacts,

@@ -14,6 +14,9 @@ import { keyOf, rowOf, withFenceNames } from '../../../report/findings/finding.t
 import { isoSeconds, sentences } from '../../../report/findings/words.ts';
 import { type DecidedRing, decideVerdict } from '../../../report/verdict/decide.ts';
 import { NOT_THE_CAUSE } from '../../../report/verdict/wording.ts';
+import { LISTED_MAX, type ReportedRing } from '../messages.ts';
+import { decideAllowlistStatus } from '../outside-members.ts';
+import { decideLabel, type LabelFacts } from '../ring-label.ts';
 import {
   isWithdrawn,
   latestFleetStepOf,
@@ -22,16 +25,13 @@ import {
   reachedStageOf,
   ringFleetStep,
 } from '../stage/fleet-steps.ts';
-import { LISTED_MAX, type ReportedRing } from '../messages.ts';
-import { decideAllowlistStatus } from '../outside-members.ts';
-import type { NodeFacts, RingFacts } from './ring-facts.ts';
-import { describeUnresponsive, unresponsiveNodes, verdictFactsOf } from './ring-findings.ts';
-import { decideLabel, type LabelFacts } from '../ring-label.ts';
-import { statusSignalOf, unreadySignal } from './ring-signals.ts';
 import { rollbackOf } from '../stage/rollback.ts';
-import { type Condition, digestOf, type RingStatus, toFleetStepFields, truncateMessage } from './status.ts';
 import { decideStep, type StepDecision } from '../stage/step.ts';
 import { finalStageOf } from '../stage/target-stage.ts';
+import type { NodeFacts, RingFacts } from './ring-facts.ts';
+import { describeUnresponsive, unresponsiveNodes, verdictFactsOf } from './ring-findings.ts';
+import { statusSignalOf, unreadySignal } from './ring-signals.ts';
+import { type Condition, digestOf, type RingStatus, toFleetStepFields, truncateMessage } from './status.ts';
 
 /** The maximum numbers of unresponsive nodes, of pods in each list, and of findings in a status. */
 const UNRESPONSIVE_NODES_MAX = 20;

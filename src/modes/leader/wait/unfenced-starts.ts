@@ -3,8 +3,8 @@
 import type { Pod } from '../../../inputs/kubernetes/pod.ts';
 import { nameList } from '../../../report/findings/words.ts';
 import type { PlannedMember } from '../../gateway/gateway.ts';
-import { type WaitObstacle, waitObstacleOf } from '../../gateway/wait/may-wait.ts';
 import { hasOptedOut } from '../../gateway/plan.ts';
+import { type WaitObstacle, waitObstacleOf } from '../../gateway/wait/may-wait.ts';
 import { escapedPodName } from './waiting-pods.ts';
 import type { WebhookStatus } from './webhook-probe.ts';
 

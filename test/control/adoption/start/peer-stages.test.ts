@@ -1,6 +1,10 @@
 /** Whose stage a running fence may take while its own is provisional. */
 import t from 'tap';
-import { type PeerStage, type RunningFence, usableAnswers } from '../../../../src/control/adoption/start/peer-stages.ts';
+import {
+  type PeerStage,
+  type RunningFence,
+  usableAnswers,
+} from '../../../../src/control/adoption/start/peer-stages.ts';
 
 const STARTED_AT_MS = 1_000;
 const FENCE: RunningFence = {

@@ -1,9 +1,14 @@
 /** Where a fence starts that nobody told its stage. */
 import t from 'tap';
+import type { StageBounds } from '../../../../src/control/adoption/stage-guard.ts';
 import { firstStage } from '../../../../src/control/adoption/start/first-stage.ts';
 import type { PeerStage } from '../../../../src/control/adoption/start/peer-stages.ts';
-import type { StageBounds } from '../../../../src/control/adoption/stage-guard.ts';
-import { createStarter, QUERIED_FROM_DNS_MAX, QUERIED_MAX, startFrom } from '../../../../src/control/adoption/start/starter.ts';
+import {
+  createStarter,
+  QUERIED_FROM_DNS_MAX,
+  QUERIED_MAX,
+  startFrom,
+} from '../../../../src/control/adoption/start/starter.ts';
 import { STAGE_INDEX, STAGES, type Stage } from '../../../../src/core/policy/stage.ts';
 import { createFakeClock } from '../../../base/process/fake-clock.ts';
 import { matches } from '../../../matches.ts';

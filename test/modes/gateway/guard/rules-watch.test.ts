@@ -1,6 +1,11 @@
 import t from 'tap';
 import type { Fence } from '../../../../src/control/fence/fence.ts';
-import { gossipFamilies, TEST_INTERVAL_MS, TEST_RETRY_MS, watchRules } from '../../../../src/modes/gateway/guard/rules-watch.ts';
+import {
+  gossipFamilies,
+  TEST_INTERVAL_MS,
+  TEST_RETRY_MS,
+  watchRules,
+} from '../../../../src/modes/gateway/guard/rules-watch.ts';
 import { createFakeClock } from '../../../base/process/fake-clock.ts';
 import { bytesOf } from '../../../control/fence/mock-network.ts';
 import { MockPod } from '../../../control/fence/mock-pod.ts';

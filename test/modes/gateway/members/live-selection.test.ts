@@ -5,8 +5,8 @@ import type { GatewayFile } from '../../../../src/inputs/config/gateway-schema.t
 import { parseConfig } from '../../../../src/inputs/config/load.ts';
 import type { Pod } from '../../../../src/inputs/kubernetes/pod.ts';
 import { LiveSelection } from '../../../../src/modes/gateway/members/live-selection.ts';
-import { type PodOrigin, planPod } from '../../../../src/modes/gateway/plan.ts';
 import { type SelectionRow, selectPods } from '../../../../src/modes/gateway/members/selection.ts';
+import { type PodOrigin, planPod } from '../../../../src/modes/gateway/plan.ts';
 import { EXPLAINED_PROPERTY } from '../../../property.ts';
 import { alertmanagerPod, legacyMimirPod, lokiPod, podOf, tempoPod } from '../pods.ts';
 

@@ -1,6 +1,10 @@
 import t from 'tap';
 import { ANNOTATIONS_MAX, readKeptPod } from '../../../../src/inputs/kubernetes/pod.ts';
-import { PORTS_PER_POD_MAX, RINGS_PER_NAMESPACE_MAX, RingLimits } from '../../../../src/modes/gateway/members/ring-limits.ts';
+import {
+  PORTS_PER_POD_MAX,
+  RINGS_PER_NAMESPACE_MAX,
+  RingLimits,
+} from '../../../../src/modes/gateway/members/ring-limits.ts';
 import { setUp } from '../mock-gateway.ts';
 import { lokiPod, podOf } from '../pods.ts';
 

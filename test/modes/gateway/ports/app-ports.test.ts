@@ -5,8 +5,8 @@ import { describeNotGossip } from '../../../../src/core/protocol/not-gossip.ts';
 import type { GatewayFile } from '../../../../src/inputs/config/gateway-schema.ts';
 import { parseConfig } from '../../../../src/inputs/config/load.ts';
 import type { Pod } from '../../../../src/inputs/kubernetes/pod.ts';
-import { AppPorts, PORT_CHECK_INTERVAL_MS } from '../../../../src/modes/gateway/ports/app-ports.ts';
 import { planPod } from '../../../../src/modes/gateway/plan.ts';
+import { AppPorts, PORT_CHECK_INTERVAL_MS } from '../../../../src/modes/gateway/ports/app-ports.ts';
 import { matches } from '../../../matches.ts';
 import { podOf, tempoPod } from '../pods.ts';
 

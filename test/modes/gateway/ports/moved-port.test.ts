@@ -5,11 +5,11 @@ import { START_WITHIN_MS } from '../../../../src/control/fence/unused-port.ts';
 import type { GatewayFile } from '../../../../src/inputs/config/gateway-schema.ts';
 import { parseConfig } from '../../../../src/inputs/config/load.ts';
 import type { Pod } from '../../../../src/inputs/kubernetes/pod.ts';
-import { AppPorts } from '../../../../src/modes/gateway/ports/app-ports.ts';
 import { knownAppOf } from '../../../../src/modes/gateway/members/known-apps.ts';
-import { type PodSockets, READ_INTERVAL_MS } from '../../../../src/modes/gateway/ports/moved-port.ts';
-import { type PodOrigin, planPod } from '../../../../src/modes/gateway/plan.ts';
 import { predictMovedPort, surveyPods } from '../../../../src/modes/gateway/members/survey.ts';
+import { type PodOrigin, planPod } from '../../../../src/modes/gateway/plan.ts';
+import { AppPorts } from '../../../../src/modes/gateway/ports/app-ports.ts';
+import { type PodSockets, READ_INTERVAL_MS } from '../../../../src/modes/gateway/ports/moved-port.ts';
 import { matches } from '../../../matches.ts';
 import { makePod, podOf } from '../pods.ts';
 

@@ -1,7 +1,7 @@
 import t from 'tap';
 import type { Fence } from '../../../../src/control/fence/fence.ts';
-import { fenceStarts, type PodStartFacts } from '../../../../src/modes/gateway/stage/fence-starts.ts';
 import { InheritedJoins } from '../../../../src/modes/gateway/guard/inherited-joins.ts';
+import { fenceStarts, type PodStartFacts } from '../../../../src/modes/gateway/stage/fence-starts.ts';
 import { configOf } from '../../../control/fence/config-kit.ts';
 import { createFence } from '../../../control/fence/fence-kit.ts';
 

@@ -2,8 +2,8 @@
 import t, { type Test } from 'tap';
 import { CONFIRM_INTERVAL_MS, PodRecords } from '../../../../src/inputs/discovery/pod-records.ts';
 import type { Pod } from '../../../../src/inputs/kubernetes/pod.ts';
-import { DESELECTED_AFTER_MS, DepartedPods } from '../../../../src/modes/gateway/watch/departed-pods.ts';
 import { hasMemberLabel } from '../../../../src/modes/gateway/members/known-apps.ts';
+import { DESELECTED_AFTER_MS, DepartedPods } from '../../../../src/modes/gateway/watch/departed-pods.ts';
 import { createFakeClock } from '../../../base/process/fake-clock.ts';
 import { recordingLog } from '../../../control/fence/mock-pod.ts';
 import { MockApi } from '../../../inputs/kubernetes/mock-api.ts';

@@ -5,6 +5,7 @@ import type { FenceState } from '../../../../src/control/fence/state.ts';
 import { UNREPORTED_STEP_KEPT_MS } from '../../../../src/control/ring/ring.ts';
 import { Rings } from '../../../../src/control/ring/rings.ts';
 import type { Stage } from '../../../../src/core/policy/stage.ts';
+import type { NodeReport } from '../../../../src/modes/leader/messages.ts';
 import {
   applyFleetStep,
   isWithdrawn,
@@ -15,7 +16,6 @@ import {
   reportSteps,
   ringFleetStep,
 } from '../../../../src/modes/leader/stage/fleet-steps.ts';
-import type { NodeReport } from '../../../../src/modes/leader/messages.ts';
 import { type FleetStepFields, toFleetStepFields } from '../../../../src/modes/leader/status/status.ts';
 import { createFakeClock } from '../../../base/process/fake-clock.ts';
 import { machineAt, wish } from '../../../control/adoption/stages.ts';

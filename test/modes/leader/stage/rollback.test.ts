@@ -1,6 +1,11 @@
 import t from 'tap';
 import { rollbackOf, withRollbackCommand } from '../../../../src/modes/leader/stage/rollback.ts';
-import { digestOf, type RingStatus, readStatus, toFleetStepFields } from '../../../../src/modes/leader/status/status.ts';
+import {
+  digestOf,
+  type RingStatus,
+  readStatus,
+  toFleetStepFields,
+} from '../../../../src/modes/leader/status/status.ts';
 import { reportedFence } from '../reports.ts';
 
 const STATUS: RingStatus = { observedGeneration: 1, installation: 'ours', conditions: [] };

@@ -1,7 +1,7 @@
 import t from 'tap';
 import type { ListedRing } from '../../../../src/modes/leader/gossip-rings.ts';
-import { labelHandoverOf } from '../../../../src/modes/leader/status/label-handover.ts';
 import { type ReportedFence, type ReportedRing, reportSchema } from '../../../../src/modes/leader/messages.ts';
+import { labelHandoverOf } from '../../../../src/modes/leader/status/label-handover.ts';
 import type { NodeFacts } from '../../../../src/modes/leader/status/ring-facts.ts';
 import { matches } from '../../../matches.ts';
 import { member, RING } from '../../../report/handover/kit.ts';

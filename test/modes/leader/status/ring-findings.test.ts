@@ -2,10 +2,10 @@
 import t from 'tap';
 import type { Stage } from '../../../../src/core/policy/stage.ts';
 import type { ReportedRing } from '../../../../src/modes/leader/messages.ts';
+import type { StepDecision } from '../../../../src/modes/leader/stage/step.ts';
 import { mirrorMerges } from '../../../../src/modes/leader/status/mirrored-merges.ts';
 import type { NodeFacts, RingFacts } from '../../../../src/modes/leader/status/ring-facts.ts';
 import { verdictFactsOf } from '../../../../src/modes/leader/status/ring-findings.ts';
-import type { StepDecision } from '../../../../src/modes/leader/stage/step.ts';
 import { reportedFence, reportedRing } from '../reports.ts';
 
 const VIEW = { fences: 1, stage: 'enforce' as const, members: 2, unknownStages: 0, merges: [] };

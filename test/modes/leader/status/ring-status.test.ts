@@ -1,10 +1,19 @@
 import t from 'tap';
 import type { FleetStep } from '../../../../src/control/adoption/manual-step.ts';
-import { eventsOf } from '../../../../src/modes/leader/status/events.ts';
 import type { ReportedFence, ReportedRing } from '../../../../src/modes/leader/messages.ts';
+import { eventsOf } from '../../../../src/modes/leader/status/events.ts';
 import type { NodeFacts, RingFacts } from '../../../../src/modes/leader/status/ring-facts.ts';
-import { differsBeyondMessages, ringStatusOf, unusedStatusOf } from '../../../../src/modes/leader/status/ring-status.ts';
-import { digestOf, type RingStatus, readStatus, toFleetStepFields } from '../../../../src/modes/leader/status/status.ts';
+import {
+  differsBeyondMessages,
+  ringStatusOf,
+  unusedStatusOf,
+} from '../../../../src/modes/leader/status/ring-status.ts';
+import {
+  digestOf,
+  type RingStatus,
+  readStatus,
+  toFleetStepFields,
+} from '../../../../src/modes/leader/status/status.ts';
 import { found } from '../../../../src/report/findings/finding.ts';
 import { matches } from '../../../matches.ts';
 import { ISOLATED, reportedFence, reportedRing } from '../reports.ts';

@@ -1,6 +1,10 @@
 import t from 'tap';
 import type { Pod } from '../../../../src/inputs/kubernetes/pod.ts';
-import { findWaitingPods, WAITING_REPORTED_AFTER_MS, type WaitFacts } from '../../../../src/modes/leader/wait/waiting-pods.ts';
+import {
+  findWaitingPods,
+  WAITING_REPORTED_AFTER_MS,
+  type WaitFacts,
+} from '../../../../src/modes/leader/wait/waiting-pods.ts';
 import { podOf, tempoPod } from '../../gateway/pods.ts';
 
 const pod = (change: Partial<Pod>): Pod => ({ ...podOf(tempoPod()), namespace: 'a', name: 'b', node: 'n1', ...change });
