@@ -18,16 +18,16 @@ import type { PastMerge } from '../api/summaries.ts';
 import type { ManualStep } from './manual-step.ts';
 import type { RememberedAddress } from './readiness/remembered.ts';
 import {
-  type Entries,
-  type Entry,
   FENCES_KEPT_MAX,
   formatState,
-  type Merges,
   NO_RING,
   parseState,
   type RingMemory,
   STATE_FILE_MAX_BYTES,
   type StageBasis,
+  type StateEntries,
+  type StateEntry,
+  type StoredMerges,
 } from './state-format.ts';
 
 export const RETRY_MS = 30_000;
@@ -122,8 +122,8 @@ export async function openStateFile(options: StateFileOptions): Promise<StateFil
   if (loaded.why !== undefined) reportProblem(`${file}: ${loaded.why}`);
   let { isUnreadable } = loaded;
   const merges = new Map(loaded.merges);
-  const kept: Entries = loaded.entries;
-  const atStart: ReadonlyMap<string, Entry> = new Map(kept);
+  const kept: StateEntries = loaded.entries;
+  const atStart: ReadonlyMap<string, StateEntry> = new Map(kept);
   let writing: Promise<void> | undefined;
   let dirty = false;
   let stopped = false;
@@ -156,7 +156,11 @@ export async function openStateFile(options: StateFileOptions): Promise<StateFil
     if (stopped) return;
     cancelRetry = clock.after(RETRY_MS, () => void write());
   };
-  const entryOf = (entries: ReadonlyMap<string, Entry>, fence: string, label: Uint8Array): Entry | undefined => {
+  const entryOf = (
+    entries: ReadonlyMap<string, StateEntry>,
+    fence: string,
+    label: Uint8Array,
+  ): StateEntry | undefined => {
     const entry = entries.get(fence);
     return entry?.label === hexOf(label) ? entry : undefined;
   };
@@ -243,8 +247,8 @@ function shifted({ addresses, ...ring }: RingMemory, byMs: number, latestMs = Nu
 }
 
 interface Loaded {
-  readonly entries: Entries;
-  readonly merges?: Merges;
+  readonly entries: StateEntries;
+  readonly merges?: StoredMerges;
   /** The problem with the file, in one line. */
   readonly why?: string;
   /**
@@ -256,7 +260,7 @@ interface Loaded {
 
 /** Reads the file. Returns no entries if it does not exist. */
 async function load(file: string): Promise<Loaded> {
-  const entries: Entries = new Map();
+  const entries: StateEntries = new Map();
   let bytes: Uint8Array;
   try {
     bytes = await readSmallFile(file, STATE_FILE_MAX_BYTES);

@@ -64,7 +64,7 @@ export interface StageBasis {
   readonly isProvisional: boolean;
 }
 
-export interface Entry {
+export interface StateEntry {
   readonly stage: Stage;
   readonly basis: StageBasis;
   readonly manualStep: ManualStep | undefined;
@@ -75,13 +75,13 @@ export interface Entry {
   readonly ring: RingMemory;
 }
 
-export type Merges = ReadonlyMap<string, readonly PastMerge[]>;
+export type StoredMerges = ReadonlyMap<string, readonly PastMerge[]>;
 
-export type Entries = Map<string, Entry>;
+export type StateEntries = Map<string, StateEntry>;
 
 interface ParsedState {
-  readonly entries: Entries;
-  readonly merges: Merges;
+  readonly entries: StateEntries;
+  readonly merges: StoredMerges;
   readonly fault?: string;
 }
 
@@ -191,7 +191,7 @@ export function parseState(bytes: Uint8Array): ParsedState | string {
   if (!isRecord(fences)) return 'its "fences" field is not an object';
   const names = Object.keys(fences);
   if (names.length > FENCES_KEPT_MAX) return `it contains more than ${FENCES_KEPT_MAX} fences`;
-  const entries: Entries = new Map();
+  const entries: StateEntries = new Map();
   let fault: string | undefined;
   for (const [i, name] of names.entries()) {
     const stored = entrySchema.safeParse(fences[name]).data;
@@ -205,7 +205,7 @@ export function parseState(bytes: Uint8Array): ParsedState | string {
   return fault === undefined ? { entries, merges } : { entries, merges, fault };
 }
 
-function toEntry(stored: z.output<typeof entrySchema>, ring: RingMemory): Entry {
+function toEntry(stored: z.output<typeof entrySchema>, ring: RingMemory): StateEntry {
   const { app, heldFrom, setting, isProvisional, cluster, label, at } = stored;
   const stage = app?.stage ?? stored.stage;
   // `heldFrom` has no sequence number, so it counts as the oldest command, and as one without `--fleet`.
@@ -218,12 +218,12 @@ function toEntry(stored: z.output<typeof entrySchema>, ring: RingMemory): Entry 
 const storedMerges = pastMergeSchema.refine(({ from, until }) => Date.parse(from) <= Date.parse(until)).array();
 
 /** The merges are only reported, so a corrupt record is skipped. */
-function readMerges(value: unknown): Merges {
+function readMerges(value: unknown): StoredMerges {
   const byRing = Object.entries(isRecord(value) ? value : {});
   return new Map(byRing.map(([ring, merges]) => [ring, storedMerges.safeParse(merges).data ?? []]));
 }
 
-export function formatState(entries: Entries, merges: Merges): string {
+export function formatState(entries: StateEntries, merges: StoredMerges): string {
   const rings = [...entries.values()].filter(({ ring }) => ring.addresses.length > 0 || ring.joins).length;
   const fences = Array.from(entries, ([name, { ring, basis, ...entry }]): [string, unknown] => [
     name,
