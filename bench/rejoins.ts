@@ -52,8 +52,13 @@ Behind the sidecar, a peer makes one push/pull every ${SINGLE_EVERY_SECONDS} s, 
         const current = measureBuild(builds.current);
         // Two rings with rejoins would saturate the machine.
         if (load.proxy === 'gateway') await current;
-        const [{ fence, member }, released] = await Promise.all([current, measureBuild(builds.released)]);
-        return [percent(fence), percent(member), ratio(fence / member), ratio(released.fence / released.member)];
+        // On a slow machine the release cannot keep up, which must not cost this build its figures.
+        const releasedCell = measureBuild(builds.released).then(
+          ({ fence, member }) => ratio(fence / member),
+          (error: Error) => `failed: ${error.message}`,
+        );
+        const [{ fence, member }, released] = await Promise.all([current, releasedCell]);
+        return [percent(fence), percent(member), ratio(fence / member), released];
       });
     }
   },
