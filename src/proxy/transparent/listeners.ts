@@ -60,24 +60,23 @@ export function listenersOn(calls: Syscalls, port: number): readonly Listener[] 
  * whole machine. So the function first looks up the address of the last listener that it found.
  */
 export function createClosedPortTest(calls: Syscalls, port: number): () => boolean {
-  let address: string | undefined;
+  let lookup: Buffer | undefined;
   return () => {
-    if (address !== undefined && hasListenerAt(calls, address, port)) return false;
+    if (lookup !== undefined && ask(calls, lookup)?.length === 1) return false;
     const listeners = listenersOn(calls, port);
-    address = listeners?.[0]?.address;
+    lookup = listeners?.[0] && lookupOf(listeners[0]);
     return listeners?.length === 0;
   };
 }
 
-/** Also false if the query fails. */
-function hasListenerAt(calls: Syscalls, address: string, port: number): boolean {
+function lookupOf({ address, port }: Listener): Buffer {
   const bytes = parseAddress(address) as Uint8Array;
   const isV4 = isV4Mapped(bytes);
   const request = requestFor(NLM_F_REQUEST, isV4 ? AF_INET : AF_INET6, IPPROTO_TCP, port);
   request.set(isV4 ? bytes.subarray(-4) : bytes, WANTED_ADDRESS_AT);
   // INET_DIAG_NOCOOKIE matches any socket.
   request.fill(0xff, WANTED_COOKIE_AT);
-  return ask(calls, request)?.length === 1;
+  return request;
 }
 
 export interface BoundSocket {
