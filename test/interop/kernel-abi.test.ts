@@ -27,6 +27,7 @@ const SYSCALLS = 'src/proxy/transparent/syscalls.ts';
 const size = (struct: string) => `sizeof(struct ${struct})`;
 const at = (struct: string, field: string) => `offsetof(struct ${struct}, ${field})`;
 const inMessage = (field: string) => `NLMSG_HDRLEN + ${at('inet_diag_msg', field)}`;
+const inRequest = (field: string) => `NLMSG_HDRLEN + ${at('inet_diag_req_v2', field)}`;
 const sameNames = (...names: readonly string[]) => Object.fromEntries(names.map((name) => [name, name]));
 const constantsOf = (file: string) =>
   [...readFileSync(file, 'utf8').matchAll(/^(?:export )?const ([A-Z][A-Z0-9_]*) = /gm)].map(([, name = '']) => name);
@@ -71,7 +72,10 @@ const CONSTANTS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   'src/proxy/transparent/tcp/raw-socket.ts': { SEND_WINDOW_AT: at('tcp_info', 'tcpi_snd_wnd') },
   'src/proxy/transparent/listeners.ts': {
     ...sameNames('NETLINK_SOCK_DIAG', 'SOCK_DIAG_BY_FAMILY', 'NLMSG_ERROR', 'NLMSG_DONE', 'IPPROTO_TCP'),
-    REQUEST_DUMP: 'NLM_F_REQUEST | NLM_F_DUMP',
+    ...sameNames('NLM_F_REQUEST', 'NLM_F_MULTI', 'NLM_F_DUMP'),
+    WANTED_PORT_AT: inRequest('id.idiag_sport'),
+    WANTED_ADDRESS_AT: inRequest('id.idiag_src'),
+    WANTED_COOKIE_AT: inRequest('id.idiag_cookie'),
     HEADER_BYTES: 'NLMSG_HDRLEN',
     REQUEST_BYTES: `NLMSG_LENGTH(${size('inet_diag_req_v2')})`,
     // TCP_LISTEN is in a header of glibc that cannot stand beside linux/tcp.h.
