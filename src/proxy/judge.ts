@@ -20,6 +20,7 @@ import {
 } from '../core/policy/decide.ts';
 import { isUnexpectedLabel } from '../core/policy/learned-label.ts';
 import type { LimitedReason, RejectReason, ShieldReason } from '../core/policy/reason.ts';
+import { wireLabelMode } from '../core/policy/stage.ts';
 import { ADDRESS_BYTES, parseAddress } from '../core/protocol/address.ts';
 import { sameBytes } from '../core/protocol/label.ts';
 import type { Transport } from '../core/protocol/stream-header.ts';
@@ -229,7 +230,14 @@ export function recordRuling(
   context.counters.counted(cells, passes ? passedBytes : 0);
   if (frame.direction === 'inbound') learn(context, frame, peer, view, nowMs);
   else if (passes) peer.known(context).sent(nowMs);
+  if (passes && frame.direction === 'inbound' && hasWireLabel(context, frame)) peer.known(context).heard(nowMs);
   if (isReported) report(context, frame, decision, nowMs);
+}
+
+/** Whether the frame is labelled as the ring's fences label theirs. Otherwise, it may have bypassed a fence. */
+function hasWireLabel(context: FenceContext, { state }: SeenFrame): boolean {
+  const { stage, wire } = context.snapshot().settings;
+  return stage !== 'observe' && state === wireLabelMode(stage, wire);
 }
 
 /**

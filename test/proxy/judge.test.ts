@@ -153,3 +153,25 @@ t.test('what an address with several members behind it shows is not held against
   t.equal(verdict({}), 'peer_foreign');
   t.equal(verdict({ shared }), undefined);
 });
+
+t.test("a peer is heard only in frames that pass, and that have the ring's label mode", async (t) => {
+  const cases = [
+    [{ stage: 'accept' }, { state: 'none' }, true],
+    [{ stage: 'accept', wire: 'own' }, { state: 'none' }, false],
+    [{ stage: 'label' }, { state: 'none' }, false],
+    [{ stage: 'enforce' }, { state: 'none' }, false],
+    [{ stage: 'enforce' }, { state: 'own' }, true],
+    [{ stage: 'enforce' }, { state: 'own', direction: 'outbound' }, false],
+    [{ stage: 'accept' }, { state: 'none', direction: 'outbound' }, false],
+    [{ stage: 'observe' }, { state: 'none' }, false],
+  ] as const;
+  const frame = { direction: 'inbound', transport: 'native', kind: 'packet', peer: PEER, label: LABEL } as const;
+  const isHeard = (context: FenceContext, differences: Pick<SeenFrame, 'state'>) => {
+    context.peers.learn(ADDRESS, 'none', context.now());
+    judge(context, { ...frame, bytes: 20, handshake: false, ...differences });
+    return context.peers.heardMs(ADDRESS) > 0;
+  };
+  for (const [policy, differences, expected] of cases)
+    t.equal(isHeard(makeContext(policy).context, differences), expected, JSON.stringify([policy, differences]));
+  t.equal(isHeard(makeContext({ stage: 'accept' }, OUTSIDERS).context, { state: 'none' }), false, 'rejected');
+});

@@ -7,7 +7,7 @@
  *    0  seq i32 (odd while the key changes)
  *    4  port+1 i32 (0 = empty)
  *    8  address[16]
- *   24  nine doubles (FIELD)
+ *   24  ten doubles (FIELD)
  *
  * Each key maps to a bucket of WAYS slots. Writers hold the lock, so a record cannot change its key between being
  * found and being written. Readers take no lock: a timestamp is a single store, and an unchanged `seq` shows that the
@@ -16,7 +16,7 @@
 import { ADDRESS_BYTES } from '../protocol/address.ts';
 
 const HEADER_BYTES = 64;
-const RECORD_BYTES = 96;
+const RECORD_BYTES = 104;
 const WAYS = 8;
 const LOCK_INT = 0;
 const EVICTIONS = 1;
@@ -301,6 +301,7 @@ export const FIELD = {
   unlabelled: 9,
   unlabelledSince: 10,
   unlabelledCount: 11,
+  heard: 12,
 } as const;
 type TimeField = (typeof FIELD)[keyof typeof FIELD];
 

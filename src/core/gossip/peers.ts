@@ -68,7 +68,7 @@ export interface PeerTable {
   recall(address: Uint8Array, nowMs: number): Memory;
   /** Returns when the address last sent our label, or 0 if never. */
   ownLabelMs(address: Uint8Array): number;
-  /** Returns when the address last sent our label, or an unlabelled frame while it was allowed. 0 if never. */
+  /** Returns the time of the last call of `PeerHandle.heard` for the address, or 0 if there was none. */
   heardMs(address: Uint8Array): number;
   /** Records the label of a frame that cannot be spoofed. */
   learn(address: Uint8Array, evidence: SentLabel, nowMs: number): void;
@@ -128,7 +128,7 @@ export function createPeerTable(buffer: ArrayBufferLike, options: PeerTableOptio
     },
     heardMs(address) {
       const slot = records.find(new RecordRef(address, 0));
-      return slot < 0 ? 0 : Math.max(records.time(slot, FIELD.own), records.time(slot, FIELD.unlabelled));
+      return slot < 0 ? 0 : records.time(slot, FIELD.heard);
     },
     learn: (address, evidence, nowMs) => handle(address, 0).learn(evidence, nowMs),
     restore(address, ownMs, nowMs) {
@@ -295,6 +295,17 @@ export class PeerHandle {
     if (!goesOn) records.stamp(slot, FIELD.unlabelledSince, nowMs);
     records.stamp(slot, FIELD.unlabelledCount, goesOn ? records.time(slot, FIELD.unlabelledCount) + 1 : 1);
     records.stamp(slot, FIELD.unlabelled, nowMs);
+    records.close();
+  }
+
+  /** Records that the peer's gossip arrives as it does from a healthy member. It creates no record. */
+  heard(nowMs: number): void {
+    const records = this.#records;
+    const found = records.find(this.#evidence);
+    if (found < 0 || nowMs - records.time(found, FIELD.heard) < this.#freshMs) return;
+    const slot = records.open(this.#evidence, nowMs, 'unknown');
+    if (slot < 0) return;
+    records.stamp(slot, FIELD.heard, nowMs);
     records.close();
   }
 

@@ -76,13 +76,15 @@ t.test('what an earlier run saw is as old as it is, and takes nothing from what 
   t.strictSame(taken.recall(PEER, NOW), { proven: false, foreign: true, ambiguous: false });
 });
 
-t.test('a peer is heard with our label or without one, but not with a foreign one', async (t) => {
+t.test('only a peer with a record is heard, and its label alone does not count', async (t) => {
   const table = fresh();
-  t.equal(table.heardMs(PEER), 0);
+  const peer = table.handle(PEER, 7946);
+  peer.heard(NOW);
+  t.strictSame([table.heardMs(PEER), table.records(NOW)], [0, []]);
   table.learn(PEER, 'own', NOW);
-  t.equal(table.heardMs(PEER), NOW);
-  table.unlabelled(PEER, NOW + 1_000);
-  table.learn(PEER, 'foreign', NOW + 2_000);
+  t.equal(table.heardMs(PEER), 0, "another fence's probe may have shown the label");
+  peer.heard(NOW + 1_000);
+  peer.heard(NOW + 1_001);
   t.equal(table.heardMs(PEER), NOW + 1_000);
 });
 
@@ -548,9 +550,9 @@ t.test('a record that a dead thread left half written is nothing, and is written
   const table = createPeerTable(buffer, TWO_PEERS);
   table.learn(peerOf(1), 'own', NOW);
   const ints = new Int32Array(buffer);
-  const seqs = Array.from({ length: slotsFor(TWO_PEERS.peers) }, (_, slot) => 16 + slot * 24);
+  const seqs = Array.from({ length: slotsFor(TWO_PEERS.peers) }, (_, slot) => 16 + slot * 26);
   const written = seqs.filter((cell) => ints[cell] !== 0);
-  t.equal(written.length, 1, 'one record of 96 bytes after a header of 64');
+  t.equal(written.length, 1, 'one record of 104 bytes after a header of 64');
   for (const cell of written) ints[cell] = (ints[cell] ?? 0) + 1;
   t.equal(table.recall(peerOf(1), NOW).proven, false);
   t.strictSame(table.records(NOW), []);

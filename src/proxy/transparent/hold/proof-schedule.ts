@@ -23,6 +23,7 @@ export const REPEATS_PER_STEP = 8;
 interface Entry {
   readonly pod: PeerPod;
   dueMs: number;
+  sentMs: number;
   /** Zero until the first proof has been sent. */
   intervalMs: number;
 }
@@ -56,7 +57,7 @@ export class ProofSchedule {
 
   setPods(pods: readonly PeerPod[]): void {
     const before = new Map(this.#entries.map((entry) => [keyOf(entry.pod), entry]));
-    this.#entries = pods.map((pod) => before.get(keyOf(pod)) ?? { pod, dueMs: 0, intervalMs: 0 });
+    this.#entries = pods.map((pod) => before.get(keyOf(pod)) ?? { pod, dueMs: 0, sentMs: 0, intervalMs: 0 });
     this.#dueMs = 0;
   }
 
@@ -77,20 +78,22 @@ export class ProofSchedule {
     for (const entry of [...firsts, ...repeats]) {
       this.#send('member', entry.pod);
       entry.intervalMs = Math.min(longestMs, Math.max(FIRST_REPEAT_MS, 2 * entry.intervalMs));
+      entry.sentMs = nowMs;
       entry.dueMs = nowMs + entry.intervalMs;
     }
     this.#dueMs = this.#entries.reduce((earliest, { dueMs }) => Math.min(earliest, dueMs), Number.POSITIVE_INFINITY);
   }
 
   /**
-   * A pod that has sent gossip here needed no proof at that time: either its fence was running, or its kernel fallback
-   * knew this member, because it sends only to members. So the interval counts from then. The first repeats are sent
-   * regardless.
+   * A pod whose gossip arrives with the ring's label mode needs no proof at that time: its fence is running, or its
+   * kernel fallback passes this member's gossip too. So the interval counts from then. The first repeats are sent
+   * regardless, and so is one every REPEAT_MAX_MS, because an open connection does not renew the kernel's entry.
    */
   #postponeAfterContact(entry: Entry): void {
     const address = parseAddress(entry.pod.address);
     if (address === undefined || entry.intervalMs < REPEAT_MS) return;
-    entry.dueMs = Math.max(entry.dueMs, this.#peers.heardMs(address) + entry.intervalMs);
+    const afterContactMs = this.#peers.heardMs(address) + entry.intervalMs;
+    entry.dueMs = Math.max(entry.dueMs, Math.min(afterContactMs, entry.sentMs + REPEAT_MAX_MS));
   }
 
   /** Sends a release to all pods, or in a large ring to the next ones in turn. */

@@ -43,6 +43,15 @@ t.test('a pod that gossips gets no further proofs, until it has been silent for 
   );
 });
 
+t.test('a pod that keeps gossiping still gets a proof before its kernel forgets this member', async (t) => {
+  const { run } = setUp([podAt('10.0.0.1')], (nowMs) => nowMs);
+  run(30_000);
+  t.strictSame(
+    run(2 * REPEAT_MAX_MS).map(({ atMs }) => atMs),
+    [25_400 + REPEAT_MAX_MS, 25_400 + 2 * REPEAT_MAX_MS],
+  );
+});
+
 t.test('a proof waits until the kernel has the member, and only a new pod starts again', async (t) => {
   const { schedule, run } = setUp([podAt('a'), podAt('b')]);
   t.strictSame(
