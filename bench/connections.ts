@@ -3,7 +3,7 @@ import { RELEASED } from '../test/lab/dist.ts';
 import type { Host, Lab } from '../test/lab/lab.ts';
 import { BULK_BYTES, dskitPackets, type Payloads, pushPullHead, pushPulls } from './payloads.ts';
 import { CORES, native, proxyCpuMs, sleep, start } from './processes.ts';
-import { comparedCells, inRounds, RATIO_COLUMNS, type Round } from './rounds.ts';
+import { comparedCells, inRounds, RATIO_COLUMNS, type Round, ratiosOf, valuesOf } from './rounds.ts';
 import { figure, median, type Pace, type Section, withSpread } from './section.ts';
 import { type Arm, addSender, inLab, openArm, type ProxyName, SENDER, SENDERS } from './stand.ts';
 
@@ -79,8 +79,8 @@ export const SECCOMP_FILTER: Section = {
       const rounds: Round[] = [];
       for (let pair = 0; pair < GATEWAY_PAIRS; pair++)
         rounds.push(...(await inLab((lab) => measureLoad(lab, load, pace))));
-      const rates = load.proxies.map((proxy) => figure(median(rounds.flatMap((round) => round[proxy] ?? []))));
-      const ratios = rounds.map(({ gateway = Number.NaN, unconfined = Number.NaN }) => unconfined / gateway);
+      const rates = load.proxies.map((proxy) => figure(median(valuesOf(rounds, proxy))));
+      const ratios = ratiosOf(rounds, 'unconfined', 'gateway');
       return [...rates, withSpread(ratios, (value) => value.toFixed(3))];
     });
   },

@@ -6,7 +6,7 @@ import { copyOf } from './builds.ts';
 import { arrivedAt, openUdpArm, sendDatagrams, udpSinkArgs } from './datagrams.ts';
 import { FOREIGN_LABEL, gossipPacket } from './payloads.ts';
 import { CORES, costOver, native, sleep, start } from './processes.ts';
-import { inRounds, type Round } from './rounds.ts';
+import { inRounds, type Round, ratiosOf, valuesOf } from './rounds.ts';
 import { figure, type Pace, percent, ratio, type Section, withSpread } from './section.ts';
 import { APP_UID, type Arm, addSender, fenceConfig, GOSSIP_PORT, inLab } from './stand.ts';
 
@@ -33,9 +33,8 @@ export const FLOOD_AND_START: Section = {
 };
 
 function cellsOf(rounds: readonly Round[], format: (value: number) => string): readonly string[] {
-  const ratios = rounds.map(({ fence = Number.NaN, released = Number.NaN }) => fence / released);
-  const valuesOf = (proxy: keyof Round) => rounds.flatMap((round) => round[proxy] ?? []);
-  return [...PROXIES.map((proxy) => withSpread(valuesOf(proxy), format)), withSpread(ratios, ratio)];
+  const figures = PROXIES.map((proxy) => withSpread(valuesOf(rounds, proxy), format));
+  return [...figures, withSpread(ratiosOf(rounds, 'fence', 'released'), ratio)];
 }
 
 async function measureFloods(lab: Lab, { rounds }: Pace): Promise<readonly Round[]> {

@@ -8,7 +8,7 @@ import { makeConnections, payloadFile } from './connections.ts';
 import { awaitKernelPath, startMembers, startSidecars } from './dskit-rings.ts';
 import { harmlessDskitPacket } from './payloads.ts';
 import { CORES, ownCpuMs, pin } from './processes.ts';
-import { inRounds, type Round } from './rounds.ts';
+import { inRounds, type Round, valuesOf } from './rounds.ts';
 import { figure, median, type Pace, ratio, type Section, withSpread } from './section.ts';
 import {
   forgetEndedConnections,
@@ -83,7 +83,7 @@ async function measureWays(lab: Lab, pace: Pace): Promise<readonly string[]> {
   });
   const added = (round: Round<Way>, way: Way): number => (round[way] ?? Number.NaN) - (round.none ?? Number.NaN);
   return [
-    figure(median(rounds.flatMap(({ none }) => none ?? []))),
+    figure(median(valuesOf(rounds, 'none'))),
     ...WAYS.slice(1).map((way) => figure(median(rounds.map((round) => added(round, way))))),
     withSpread(
       rounds.map((round) => added(round, 'current') / 2 / added(round, 'nginx')),

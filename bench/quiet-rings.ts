@@ -6,7 +6,7 @@ import { BUILDS, type Build, copyOf, forBothBuilds, rowName } from './builds.ts'
 import { arrivedAt, openUdpArm, sendDatagrams } from './datagrams.ts';
 import { gossipPacket } from './payloads.ts';
 import { CORES, pin, sleep, start, usageOver } from './processes.ts';
-import { inRounds } from './rounds.ts';
+import { inRounds, valuesOf } from './rounds.ts';
 import { type AddRow, figure, median, megabytes, type Pace, percent, ratio, type Section } from './section.ts';
 import { APP_UID, addSender, GOSSIP_PORT, guard, inLab, openGateway, SENDERS } from './stand.ts';
 
@@ -54,7 +54,7 @@ async function measureGateways(labs: Record<Build, Lab>, addRow: AddRow, { settl
       percent(usage.c.cpu),
       ratio(cpu / usage.c.cpu),
       megabytes(mb),
-      `${median(waitsMs.flatMap((round) => round[build] ?? []))} ms`,
+      `${median(valuesOf(waitsMs, build))} ms`,
     ]);
   }
 }

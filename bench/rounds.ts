@@ -24,16 +24,24 @@ export async function inRounds<Arm extends { readonly proxy: string }>(
   return rounds;
 }
 
+export function valuesOf<Name extends string>(rounds: readonly Round<Name>[], name: Name): readonly number[] {
+  return rounds.flatMap((round) => round[name] ?? []);
+}
+
+/** The ratio `dividend ÷ divisor` in each round. */
+export function ratiosOf(rounds: readonly Round[], dividend: ProxyName, divisor: ProxyName): readonly number[] {
+  return rounds.map((round) => (round[dividend] ?? Number.NaN) / (round[divisor] ?? Number.NaN));
+}
+
 /** The columns that follow the proxies' own in `comparedCells`. */
 export const RATIO_COLUMNS = ['fence ÷ nginx', `fence ÷ ${RELEASED}`] as const;
 
 /** The median of each of `proxies`, and then RATIO_COLUMNS. A ratio is the median of the rounds' ratios, with its range. */
 export function comparedCells(rounds: readonly Round[], proxies: readonly ProxyName[]): readonly string[] {
   const medians = proxies.map((proxy) => {
-    const values = rounds.flatMap((round) => round[proxy] ?? []);
+    const values = valuesOf(rounds, proxy);
     return values.length === 0 ? NO_FIGURE : figure(median(values));
   });
-  const ratiosTo = (other: ProxyName) =>
-    rounds.map((round) => (round.fence ?? Number.NaN) / (round[other] ?? Number.NaN));
-  return [...medians, withSpread(ratiosTo('nginx'), ratio), withSpread(ratiosTo('released'), ratio)];
+  const cellAgainst = (other: ProxyName) => withSpread(ratiosOf(rounds, 'fence', other), ratio);
+  return [...medians, cellAgainst('nginx'), cellAgainst('released')];
 }
