@@ -443,12 +443,13 @@ t.test('a terminating pod keeps its rules when it leaves the list, because its a
 });
 
 t.test('only a few pods get their fences at the same time, and the others follow', async (t) => {
-  const { after, world, spaces, clock, fences } = setUp(t);
+  const { after, world, spaces, clock, fences, gateway } = setUp(t);
   const pods = Array.from({ length: 20 }, (_, i) => pod(`p${i}`, `10.0.0.${i}`));
   for (const { name, addresses } of pods) spaces.set(name, addresses.join());
   world.opensAfter = new Promise((resolve) => clock.after(100, resolve));
   const opened = await after(() => Object.assign(world, { pods }));
   t.ok(opened.length > 0 && opened.length < pods.length / 2, `${opened.length} at once`);
+  t.equal(gateway.pods().filter(({ isOpening }) => isOpening).length, pods.length, 'the queued pods count as opening');
   for (let seconds = 0; seconds < 20 && fences.size < pods.length; seconds++) {
     await clock.pass(1_000);
     await after(() => {});
@@ -487,14 +488,21 @@ t.test('rules that block gossip are removed, and tested before they are installe
 
 t.test('a problem with the kernel is reported until a fence has opened', async (t) => {
   const { world, clock, after, gateway, spaces } = await withPod(t, { fails: 'no nftables', code: 'kernel_lacks' });
-  matches(t, gateway.pods(), [{ kernelProblem: 'no nftables', why: 'has no fence, because no nftables' }]);
+  matches(t, gateway.pods(), [
+    { kernelProblem: 'no nftables', why: 'has no fence, because no nftables', isOpening: undefined },
+  ]);
   world.fails = undefined;
   t.strictSame(await after(() => {}), [], 'a change does not shorten the pause');
   await clock.pass(3 * RECONCILE_INTERVAL_MS);
   matches(t, world.context, { wasRefusedByKernel: true });
   await after(() => spaces.clear());
   matches(t, gateway.pods(), [
-    { kernelProblem: undefined, why: 'has no network namespace on this node yet', plan: { fences: [Object] } },
+    {
+      kernelProblem: undefined,
+      isOpening: undefined,
+      why: 'has no network namespace on this node yet',
+      plan: { fences: [Object] },
+    },
   ]);
 });
 
@@ -507,7 +515,7 @@ t.test('a fence that opens while the gateway stops or retires is closed again', 
     const { gateway, clock, done, fences, after } = await withPod(t, {
       opensAfter: new Promise((resolve) => (open = resolve)),
     });
-    matches(t, gateway.pods(), [{ why: 'is getting its fence' }]);
+    matches(t, gateway.pods(), [{ why: 'is getting its fence', isOpening: true }]);
     await gateway[end]();
     open();
     await clock.pass(0);

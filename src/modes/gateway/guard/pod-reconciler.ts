@@ -115,6 +115,8 @@ export interface LocalPod {
   /** Why the pod's changed settings have not been applied yet. The text is printed after the pod's name. */
   readonly pendingSettings: string | undefined;
   readonly isOnlyStagePending?: true;
+  /** Set while the first attempt to fence the pod is running or queued. */
+  readonly isOpening?: true;
   /** Set if the pod has no fence because nothing listens on its gossip ports. */
   readonly hasNoListener?: true;
   /** Set if the pod has a fence, but listens on other ports instead of that fence's port. */
@@ -279,11 +281,14 @@ export class PodReconciler {
     const why = plan.skipped?.why ?? this.#problem ?? noFile;
     const hasNoListener = plan.fences.length === 0 && this.#ports?.whyUnused(plan) !== undefined;
     const kernelProblem = this.#kernelProblem;
+    const isNetnsAvailable = file !== undefined && (this.usesNetns(file) || !this.#node.isInUse(file));
+    const isOpening = isNetnsAvailable && plan.fences.length > 0 && this.#failures === 0;
     return {
       pod,
       plan: this.#isUnfenceable ? { ...plan, fences: [] } : plan,
       why,
       pendingSettings,
+      ...(isOpening && { isOpening }),
       ...(hasNoListener && { hasNoListener }),
       ...(kernelProblem !== undefined && { kernelProblem }),
     };

@@ -4,6 +4,7 @@
  *
  * A new gateway waits for:
  * - The list of pods.
+ * - One attempt to fence each pod, however long that takes on a busy node.
  * - A fence for every pod, for up to 15 s.
  * - A fence for each pod that the old gateway protects, without a time limit. An unresponsive old gateway is assumed to
  *   protect every pod. To proceed anyway, delete the old gateway's pod.
@@ -59,9 +60,9 @@ export function createReadinessProbe(options: ReadinessOptions): () => Promise<r
     const { isKnown, problem } = options.apiServer();
     if (!isKnown) return [`the API server has not listed the pods yet${problem === undefined ? '' : `: ${problem}`}`];
     listedMs ??= clock.now();
-    const waiting = options.pods().filter(isWaiting);
-    if (waiting.length > 0 && clock.now() - listedMs < INITIAL_FENCE_WAIT_MS)
-      return waiting.map(({ pod, why }) => oneLine(`${qualifiedName(pod)} ${why}`));
+    const isInitialWait = clock.now() - listedMs < INITIAL_FENCE_WAIT_MS;
+    const waiting = options.pods().filter((one) => one.isOpening || (isInitialWait && isWaiting(one)));
+    if (waiting.length > 0) return waiting.map(({ pod, why }) => oneLine(`${qualifiedName(pod)} ${why}`));
     const reasons = (await findTakeoverBlockers(options)).map((reason) => oneLine(reason));
     if (reasons[0] !== undefined && reasons[0] !== logged) log.warn({}, `this gateway is not ready: ${reasons[0]}`);
     [logged] = reasons;

@@ -58,6 +58,14 @@ t.test('a pod that nobody guards keeps no gateway unready', async (t) => {
   t.strictSame(await (await open(t, [local('b', 'fails')], old())).probe(), [], 'nor as the only pod');
 });
 
+t.test('a gateway on a busy node is not ready while it is still opening fences', async (t) => {
+  const opening: LocalPod = { ...local('b', 'is getting its fence'), isOpening: true };
+  const { probe, world } = await open(t, [local('a'), opening, local('c', 'fails')], []);
+  t.strictSame(await probe(), ['ns/b is getting its fence']);
+  world.pods = [local('a'), local('b'), local('c', 'fails')];
+  t.strictSame(await probe(), []);
+});
+
 t.test('an update waits for the pods of the old gateway', async (t) => {
   const skipped = (name: string, isMisconfigured: boolean) =>
     local(name, 'is skipped', { fences: [], skipped: { isMisconfigured } });
