@@ -20,6 +20,8 @@ export const PROOFS_PER_STEP = 64;
 /** Repeats are less urgent, and after a gateway's restart all of its fences have them. */
 export const REPEATS_PER_STEP = 8;
 
+type Contacts = Pick<PeerTable, 'heardMs' | 'sentTo'>;
+
 interface Entry {
   readonly pod: PeerPod;
   dueMs: number;
@@ -35,13 +37,15 @@ export function provesMembership({ policy }: FenceRules, { whenDown }: Pick<Hold
 
 export class ProofSchedule {
   readonly #send: (kind: ProofKind, pod: PeerPod) => void;
-  readonly #peers: Pick<PeerTable, 'heardMs'>;
+  readonly #peers: Contacts;
   #entries: readonly Entry[] = [];
+  /** A dual-stack pod has an entry for each address. */
+  #byPodUid: ReadonlyMap<string, readonly Entry[]> = new Map();
   #dueMs = Number.POSITIVE_INFINITY;
   /** A pod needs a release from only one fence. So the fences of a large ring start at different pods. */
   #nextRelease = Math.floor(Math.random() * 2 ** 16);
 
-  constructor(send: (kind: ProofKind, pod: PeerPod) => void, peers: Pick<PeerTable, 'heardMs'>) {
+  constructor(send: (kind: ProofKind, pod: PeerPod) => void, peers: Contacts) {
     this.#send = send;
     this.#peers = peers;
   }
@@ -58,6 +62,7 @@ export class ProofSchedule {
   setPods(pods: readonly PeerPod[]): void {
     const before = new Map(this.#entries.map((entry) => [keyOf(entry.pod), entry]));
     this.#entries = pods.map((pod) => before.get(keyOf(pod)) ?? { pod, dueMs: 0, sentMs: 0, intervalMs: 0 });
+    this.#byPodUid = Map.groupBy(this.#entries, ({ pod }) => pod.podUid);
     this.#dueMs = 0;
   }
 
@@ -67,7 +72,7 @@ export class ProofSchedule {
    */
   step(nowMs: number, isMember: (address: string) => boolean): void {
     if (nowMs < this.#dueMs) return;
-    for (const entry of this.#entries) if (entry.dueMs <= nowMs) this.#postponeAfterContact(entry);
+    for (const entry of this.#entries) if (entry.dueMs <= nowMs) this.#postponeAfterContact(entry, nowMs);
     const due = this.#entries.filter(({ pod, dueMs }) => dueMs <= nowMs && isMember(pod.address));
     const firsts = due.filter(({ intervalMs }) => intervalMs === 0).slice(0, PROOFS_PER_STEP);
     const repeats = due
@@ -89,11 +94,19 @@ export class ProofSchedule {
    * kernel fallback passes this member's gossip too. So the interval counts from then. The first repeats are sent
    * regardless, and so is one every REPEAT_MAX_MS, because an open connection does not renew the kernel's entry.
    */
-  #postponeAfterContact(entry: Entry): void {
-    const address = parseAddress(entry.pod.address);
-    if (address === undefined || entry.intervalMs < REPEAT_MS) return;
-    const afterContactMs = this.#peers.heardMs(address) + entry.intervalMs;
+  #postponeAfterContact(entry: Entry, nowMs: number): void {
+    if (entry.intervalMs < REPEAT_MS) return;
+    const afterContactMs = this.#lastContactMs(entry, nowMs) + entry.intervalMs;
     entry.dueMs = Math.max(entry.dueMs, Math.min(afterContactMs, entry.sentMs + REPEAT_MAX_MS));
+  }
+
+  /** A dual-stack pod gossips at one address. Contact there also counts for an address that the app does not dial. */
+  #lastContactMs(entry: Entry, nowMs: number): number {
+    const address = parseAddress(entry.pod.address);
+    if (address === undefined) return 0;
+    if (this.#peers.sentTo(address, entry.pod.port, nowMs)) return this.#peers.heardMs(address);
+    const addresses = this.#byPodUid.get(entry.pod.podUid)?.flatMap(({ pod }) => parseAddress(pod.address) ?? []) ?? [];
+    return Math.max(...addresses.map((one) => this.#peers.heardMs(one)));
   }
 
   /** Sends a release to all pods, or in a large ring to the next ones in turn. */

@@ -1,4 +1,5 @@
 import t from 'tap';
+import { formatAddress } from '../../../../src/core/protocol/address.ts';
 import type { PeerPod } from '../../../../src/proxy/contract.ts';
 import { RENEW_EVERY_MS } from '../../../../src/proxy/transparent/hold/lease.ts';
 import {
@@ -11,11 +12,12 @@ import {
 const podAt = (address: string, podUid = address): PeerPod => ({ ring: 'red', podUid, address, port: 7946 });
 const manyPods = (count: number) => Array.from({ length: count }, (_, i) => podAt(`${i}`));
 
-function setUp(pods: readonly PeerPod[], heardMs = (_nowMs: number) => 0) {
+function setUp(pods: readonly PeerPod[], heardMs = (_nowMs: number, _address: string) => 0, dialled: string[] = []) {
   const sent: { kind: string; podUid: string; atMs: number }[] = [];
   let nowMs = 0;
   const schedule = new ProofSchedule((kind, { podUid }) => sent.push({ kind, podUid, atMs: nowMs }), {
-    heardMs: () => heardMs(nowMs),
+    heardMs: (address) => heardMs(nowMs, formatAddress(address)),
+    sentTo: (address) => dialled.includes(formatAddress(address)),
   });
   schedule.setPods(pods);
   /** Returns what was sent since the last call. */
@@ -50,6 +52,18 @@ t.test('a pod that keeps gossiping still gets a proof before its kernel forgets 
     run(2 * REPEAT_MAX_MS).map(({ atMs }) => atMs),
     [25_400 + REPEAT_MAX_MS, 25_400 + 2 * REPEAT_MAX_MS],
   );
+});
+
+t.test("gossip from a dual-stack pod also postpones the proofs to the pod's unused address", async (t) => {
+  const pods = [podAt('10.0.0.1', 'dual-stack'), podAt('fd00::1', 'dual-stack'), podAt('fd00::2', 'silent')];
+  const heardMs = (nowMs: number, address: string) => (address === '10.0.0.1' ? nowMs : 0);
+  const provenLater = (dialled: string[]) => {
+    const { run } = setUp(pods, heardMs, dialled);
+    run(30_000);
+    return run(20_000).map(({ podUid }) => podUid);
+  };
+  t.strictSame(provenLater(['10.0.0.1']), ['silent']);
+  t.strictSame(provenLater(['fd00::1']), ['dual-stack', 'silent'], 'but not to an address that the app dials');
 });
 
 t.test('a proof waits until the kernel has the member, and only a new pod starts again', async (t) => {
