@@ -16,11 +16,13 @@ const FLOOD_RATE = 60_000;
 const GUARD_MS = 3_000;
 const FLOOD_SAMPLE_MS = 1_500;
 const START_WAIT_MS = 30_000;
+/** A start is quick and varies a lot, so it gets more rounds. */
+const START_ROUNDS_FACTOR = 4;
 
 export const FLOOD_AND_START: Section = {
   title: 'A flood, and a start',
   method: ({ rounds }) =>
-    `Medians of ${rounds} rounds in which the builds take turns, with the lowest and the highest. The flood has another ring's label and comes from 16 addresses; none of it may reach the app.`,
+    `Medians of ${rounds} floods and ${START_ROUNDS_FACTOR * rounds} starts in which the builds take turns, with the lowest and the highest. The flood has another ring's label and comes from 16 addresses; none of it may reach the app.`,
   columns: ['fence', RELEASED, `fence ÷ ${RELEASED}`],
   async measure(addRow, pace) {
     await addRow(`a flood of ${figure(FLOOD_RATE)} foreign packets a second`, async () =>
@@ -59,7 +61,9 @@ function measureStarts(lab: Lab, { rounds }: Pace): Promise<readonly Round[]> {
     { proxy: 'released', dist: copyOf('released') },
   ] as const;
   let starts = 0;
-  return inRounds(arms, rounds, ({ dist }) => measureStart(lab.addHost(`start-${starts++}`), dist, sender));
+  return inRounds(arms, START_ROUNDS_FACTOR * rounds, ({ dist }) =>
+    measureStart(lab.addHost(`start-${starts++}`), dist, sender),
+  );
 }
 
 async function measureStart(host: Host, dist: Dist, sender: Host): Promise<number> {
