@@ -144,7 +144,9 @@ export function createGateway(options: GatewayOptions): Gateway {
     isInUse: (file) => leftovers?.has(file) || all().some((reconciler) => reconciler.usesNetns(file)),
     ringAge: (ring) => (ringsWithOutsideMembers.includes(objectNameOf(ring)) ? 'old' : (ringAges.get(ring) ?? 'old')),
     reconcileAll() {
-      if (!shared.isStopped) for (const reconciler of reconcilers.values()) void reconciler.reconcile();
+      if (shared.isStopped) return;
+      // Only a few pods can open their fences at a time. Pods that keep timing out must not hold up the others.
+      for (const reconciler of all().sort((a, b) => a.failures - b.failures)) void reconciler.reconcile();
     },
   };
 

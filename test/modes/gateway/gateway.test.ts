@@ -7,6 +7,7 @@ import { RECONCILE_INTERVAL_MS } from '../../../src/modes/gateway/guard/pod-reco
 import { PORT_CHECK_INTERVAL_MS } from '../../../src/modes/gateway/ports/app-ports.ts';
 import { ringLabelsOf } from '../../../src/modes/gateway/ring-labels.ts';
 import { StartError } from '../../../src/proxy/contract.ts';
+import { TOOL_TIMEOUT_MS } from '../../../src/proxy/transparent/kernel/tools.ts';
 import { wish } from '../../control/adoption/stages.ts';
 import { including, matches } from '../../matches.ts';
 import { LEARNED, setUp } from './mock-gateway.ts';
@@ -151,8 +152,9 @@ t.test('a pod that cannot be guarded is tried again, ever more seldom', async (t
   await after(() => {
     world.pods = [pod('a', '10.0.0.1')];
   });
-  matches(t, gateway.pods(), [{ why: 'a mesh is in the pod' }]);
+  matches(t, gateway.pods(), [{ why: 'a mesh is in the pod', isOpening: true }]);
   await clock.pass(60_000);
+  matches(t, gateway.pods(), [{ isOpening: undefined }], 'it no longer delays readiness');
   t.strictSame(lines, ['cannot fence default/a: a mesh is in the pod'], 'said once');
   world.fails = undefined;
   await clock.pass(31_000);
@@ -488,9 +490,7 @@ t.test('rules that block gossip are removed, and tested before they are installe
 
 t.test('a problem with the kernel is reported until a fence has opened', async (t) => {
   const { world, clock, after, gateway, spaces } = await withPod(t, { fails: 'no nftables', code: 'kernel_lacks' });
-  matches(t, gateway.pods(), [
-    { kernelProblem: 'no nftables', why: 'has no fence, because no nftables', isOpening: undefined },
-  ]);
+  matches(t, gateway.pods(), [{ kernelProblem: 'no nftables', why: 'has no fence, because no nftables' }]);
   world.fails = undefined;
   t.strictSame(await after(() => {}), [], 'a change does not shorten the pause');
   await clock.pass(3 * RECONCILE_INTERVAL_MS);
@@ -521,7 +521,24 @@ t.test('a fence that opens while the gateway stops or retires is closed again', 
     await clock.pass(0);
     t.strictSame([done.at(-1), fences.size, clock.planned(), gateway.isRetired()], [expected, 0, 0, end === 'retire']);
     t.strictSame(await after(() => {}), []);
+    t.equal(gateway.pods()[0]?.isOpening === true, end === 'stop', 'a retired gateway can still become ready');
   }
+});
+
+t.test('pods whose attempts keep timing out do not hold up a new pod', async (t) => {
+  const { gateway, after, world, spaces, clock, fences } = setUp(t);
+  const hanging = Array.from({ length: 20 }, (_, i) => pod(`p${i}`, `10.0.0.${i}`));
+  const newPod = pod('new', '10.0.1.1');
+  for (const { name, addresses } of [...hanging, newPod]) spaces.set(name, addresses.join());
+  world.timesOut = new Set(hanging.map(({ name }) => name));
+  gateway.start();
+  await after(() => Object.assign(world, { pods: hanging }));
+  await clock.pass(20 * TOOL_TIMEOUT_MS);
+  await after(() => Object.assign(world, { pods: [...hanging, newPod] }));
+  await clock.pass(TOOL_TIMEOUT_MS + RECONCILE_INTERVAL_MS);
+  t.equal(fences.size, 1);
+  await gateway.stop();
+  await clock.pass(TOOL_TIMEOUT_MS);
 });
 
 t.test('a pod whose port another program takes is logged, and keeps its rules for the new guard', async (t) => {

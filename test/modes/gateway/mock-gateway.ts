@@ -20,6 +20,7 @@ import type { PodSockets } from '../../../src/modes/gateway/ports/moved-port.ts'
 import { createGatewayView } from '../../../src/modes/gateway/view.ts';
 import { createPodIndex } from '../../../src/modes/gateway/watch/pod-index.ts';
 import { StartError } from '../../../src/proxy/contract.ts';
+import { TOOL_TIMEOUT_MS } from '../../../src/proxy/transparent/kernel/tools.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
 import { machineAt } from '../../control/adoption/stages.ts';
 
@@ -61,6 +62,8 @@ export function setUp(t: Test, written = '', kept = new AppNamings(), isCoordina
     /** Each guard waits for this before it opens. */
     opensAfter: undefined as Promise<void> | undefined,
     fails: undefined as string | undefined,
+    /** The files of the namespaces in which the tools hang. */
+    timesOut: new Set<string>(),
   };
   const podLists = createPodLists(clock);
   const fences = new Set<Fence>();
@@ -109,6 +112,10 @@ export function setUp(t: Test, written = '', kept = new AppNamings(), isCoordina
       world.context = context;
       [world.start] = context.starts.values();
       if (world.fails !== undefined) throw new StartError(world.code, world.fails);
+      if (world.timesOut.has(file)) {
+        await new Promise<void>((resolve) => clock.after(TOOL_TIMEOUT_MS, resolve));
+        throw new StartError('tool_failed', 'nft timed out');
+      }
       done.push(`open ${file} ${fences.map(({ cluster }) => cluster).join()}`);
       if (world.opensAfter !== undefined) await world.opensAfter;
       const { isPortTaken } = world;

@@ -3,7 +3,8 @@
  * member, such as a load balancer's. An app joins only when it starts, and repeats the same join after a restart. So if
  * the next stage would reject a join, that join blocks the stage change, however old it is. No I/O.
  *
- * A fence cannot see the joins from before its first start.
+ * A fence cannot see the joins from before its first start. If the cluster masquerades Service traffic, a join arrives
+ * from a node's address, and can delay `accept` for up to `memory.window`.
  */
 import type { IndirectJoin } from '../../../core/gossip/indirect-joins.ts';
 import { isAliveOrSuspect } from '../../../core/gossip/members.ts';

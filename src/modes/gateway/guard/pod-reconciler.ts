@@ -115,7 +115,7 @@ export interface LocalPod {
   /** Why the pod's changed settings have not been applied yet. The text is printed after the pod's name. */
   readonly pendingSettings: string | undefined;
   readonly isOnlyStagePending?: true;
-  /** Set while the first attempt to fence the pod is running or queued. */
+  /** Set while one of the first FAILING_AFTER_ATTEMPTS attempts to fence the pod is running or due. */
   readonly isOpening?: true;
   /** Set if the pod has no fence because nothing listens on its gossip ports. */
   readonly hasNoListener?: true;
@@ -216,6 +216,10 @@ export class PodReconciler {
     return this.#guard?.fences ?? [];
   }
 
+  get failures(): number {
+    return this.#failures;
+  }
+
   usesNetns(file: string): boolean {
     return this.#netnsInUse === file;
   }
@@ -281,17 +285,21 @@ export class PodReconciler {
     const why = plan.skipped?.why ?? this.#problem ?? noFile;
     const hasNoListener = plan.fences.length === 0 && this.#ports?.whyUnused(plan) !== undefined;
     const kernelProblem = this.#kernelProblem;
-    const isNetnsAvailable = file !== undefined && (this.usesNetns(file) || !this.#node.isInUse(file));
-    const isOpening = isNetnsAvailable && plan.fences.length > 0 && this.#failures === 0;
     return {
       pod,
       plan: this.#isUnfenceable ? { ...plan, fences: [] } : plan,
       why,
       pendingSettings,
-      ...(isOpening && { isOpening }),
+      ...(this.#isOpening(this.#desired) && { isOpening: true }),
       ...(hasNoListener && { hasNoListener }),
       ...(kernelProblem !== undefined && { kernelProblem }),
     };
+  }
+
+  #isOpening({ plan, file }: DesiredState): boolean {
+    if (this.#node.isRetired || file === undefined || plan.fences.length === 0) return false;
+    const isNetnsAvailable = this.usesNetns(file) || !this.#node.isInUse(file);
+    return isNetnsAvailable && this.#failures < FAILING_AFTER_ATTEMPTS;
   }
 
   progress(): FenceProgress | undefined {

@@ -4,7 +4,7 @@
  *
  * A new gateway waits for:
  * - The list of pods.
- * - One attempt to fence each pod, however long that takes on a busy node.
+ * - The first few attempts to fence each pod, however long they take on a busy node.
  * - A fence for every pod, for up to 15 s.
  * - A fence for each pod that the old gateway protects, without a time limit. An unresponsive old gateway is assumed to
  *   protect every pod. To proceed anyway, delete the old gateway's pod.
