@@ -24,6 +24,7 @@ type Contacts = Pick<PeerTable, 'heardMs' | 'sentTo'>;
 
 interface Entry {
   readonly pod: PeerPod;
+  readonly address: Uint8Array | undefined;
   dueMs: number;
   sentMs: number;
   /** Zero until the first proof has been sent. */
@@ -61,7 +62,7 @@ export class ProofSchedule {
 
   setPods(pods: readonly PeerPod[]): void {
     const before = new Map(this.#entries.map((entry) => [keyOf(entry.pod), entry]));
-    this.#entries = pods.map((pod) => before.get(keyOf(pod)) ?? { pod, dueMs: 0, sentMs: 0, intervalMs: 0 });
+    this.#entries = pods.map((pod) => before.get(keyOf(pod)) ?? newEntry(pod));
     this.#byPodUid = Map.groupBy(this.#entries, ({ pod }) => pod.podUid);
     this.#dueMs = 0;
   }
@@ -95,18 +96,20 @@ export class ProofSchedule {
    * regardless, and so is one every REPEAT_MAX_MS, because an open connection does not renew the kernel's entry.
    */
   #postponeAfterContact(entry: Entry, nowMs: number): void {
-    if (entry.intervalMs < REPEAT_MS) return;
-    const afterContactMs = this.#lastContactMs(entry, nowMs) + entry.intervalMs;
-    entry.dueMs = Math.max(entry.dueMs, Math.min(afterContactMs, entry.sentMs + REPEAT_MAX_MS));
+    if (entry.address === undefined || entry.intervalMs < REPEAT_MS) return;
+    const contactMs = this.#isSpare(entry, nowMs) ? nowMs : this.#peers.heardMs(entry.address);
+    entry.dueMs = Math.max(entry.dueMs, Math.min(contactMs + entry.intervalMs, entry.sentMs + REPEAT_MAX_MS));
   }
 
-  /** A dual-stack pod gossips at one address. Contact there also counts for an address that the app does not dial. */
-  #lastContactMs(entry: Entry, nowMs: number): number {
-    const address = parseAddress(entry.pod.address);
-    if (address === undefined) return 0;
-    if (this.#peers.sentTo(address, entry.pod.port, nowMs)) return this.#peers.heardMs(address);
-    const addresses = this.#byPodUid.get(entry.pod.podUid)?.flatMap(({ pod }) => parseAddress(pod.address) ?? []) ?? [];
-    return Math.max(...addresses.map((one) => this.#peers.heardMs(one)));
+  /** Whether the entry is the address of a dual-stack pod that gossips only at its other address. */
+  #isSpare(entry: Entry, nowMs: number): boolean {
+    const isUsed = ({ address, pod }: Entry): boolean => {
+      if (address === undefined) return false;
+      const heardMs = this.#peers.heardMs(address);
+      return (heardMs > 0 && nowMs - heardMs < REPEAT_MAX_MS) || this.#peers.sentTo(address, pod.port, nowMs);
+    };
+    const others = this.#byPodUid.get(entry.pod.podUid)?.filter((other) => other !== entry) ?? [];
+    return others.some(isUsed) && !isUsed(entry);
   }
 
   /** Sends a release to all pods, or in a large ring to the next ones in turn. */
@@ -115,6 +118,10 @@ export class ProofSchedule {
     for (let left = Math.min(length, PROOFS_PER_STEP); left > 0; left--)
       this.#send('release', (this.#entries[this.#nextRelease++ % length] as Entry).pod);
   }
+}
+
+function newEntry(pod: PeerPod): Entry {
+  return { pod, address: parseAddress(pod.address), dueMs: 0, sentMs: 0, intervalMs: 0 };
 }
 
 function keyOf({ address, port, podUid }: PeerPod): string {

@@ -13,9 +13,9 @@ const podAt = (address: string, podUid = address): PeerPod => ({ ring: 'red', po
 const manyPods = (count: number) => Array.from({ length: count }, (_, i) => podAt(`${i}`));
 
 function setUp(pods: readonly PeerPod[], heardMs = (_nowMs: number, _address: string) => 0, dialled: string[] = []) {
-  const sent: { kind: string; podUid: string; atMs: number }[] = [];
+  const sent: { kind: string; podUid: string; address: string; atMs: number }[] = [];
   let nowMs = 0;
-  const schedule = new ProofSchedule((kind, { podUid }) => sent.push({ kind, podUid, atMs: nowMs }), {
+  const schedule = new ProofSchedule((kind, { podUid, address }) => sent.push({ kind, podUid, address, atMs: nowMs }), {
     heardMs: (address) => heardMs(nowMs, formatAddress(address)),
     sentTo: (address) => dialled.includes(formatAddress(address)),
   });
@@ -54,16 +54,19 @@ t.test('a pod that keeps gossiping still gets a proof before its kernel forgets 
   );
 });
 
-t.test("gossip from a dual-stack pod also postpones the proofs to the pod's unused address", async (t) => {
-  const pods = [podAt('10.0.0.1', 'dual-stack'), podAt('fd00::1', 'dual-stack'), podAt('fd00::2', 'silent')];
-  const heardMs = (nowMs: number, address: string) => (address === '10.0.0.1' ? nowMs : 0);
-  const provenLater = (dialled: string[]) => {
-    const { run } = setUp(pods, heardMs, dialled);
+t.test('the unused address of a dual-stack pod gets only the rare proofs', async (t) => {
+  const pods = [podAt('10.0.0.1', 'a'), podAt('fd00::1', 'a'), podAt('fd00::2', 'b')];
+  const provenLater = (dialled: string[], heardOnce: string[], ms = 20_000) => {
+    const { run } = setUp(pods, (_, address) => (heardOnce.includes(address) ? 1 : 0), dialled);
     run(30_000);
-    return run(20_000).map(({ podUid }) => podUid);
+    return run(ms).map(({ address }) => address);
   };
-  t.strictSame(provenLater(['10.0.0.1']), ['silent']);
-  t.strictSame(provenLater(['fd00::1']), ['dual-stack', 'silent'], 'but not to an address that the app dials');
+  const all = pods.map(({ address }) => address);
+  t.strictSame(provenLater(['10.0.0.1'], []), ['10.0.0.1', 'fd00::2']);
+  t.strictSame(provenLater([], ['fd00::1']), ['fd00::1', 'fd00::2']);
+  t.strictSame(provenLater([], []), all, 'without any gossip, neither address counts as unused');
+  t.strictSame(provenLater(['10.0.0.1'], ['fd00::1']), all, 'in a ring of both families, both are used');
+  t.equal(provenLater(['10.0.0.1'], [], REPEAT_MAX_MS).filter((address) => address === 'fd00::1').length, 1);
 });
 
 t.test('a proof waits until the kernel has the member, and only a new pod starts again', async (t) => {
