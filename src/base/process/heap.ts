@@ -15,6 +15,9 @@ const HEAP_GROWTH_PERCENT = 25;
  */
 export function limitHeapGrowth(): void {
   setFlagsFromString(`--heap-growing-percent=${HEAP_GROWTH_PERCENT}`);
+  // After a burst of connections, V8 would allocate some objects of each connection in the old generation. Once dead,
+  // those keep all the others alive until a full collection.
+  setFlagsFromString('--no-allocation-site-pretenuring');
   // For `noteBufferBytes`.
   setFlagsFromString('--expose-gc');
 }
