@@ -10,7 +10,7 @@ import type { Host, Lab } from '../test/lab/lab.ts';
 import { parseMetrics, sumMetric } from '../test/lab/metrics.ts';
 import { BUILDS, copyOf, forBothBuilds, rowName } from './builds.ts';
 import { CORES, pin, sleep, type Usage, usageOver } from './processes.ts';
-import { megabytes, type Pace, percent, ratio, type Section, withSpread } from './section.ts';
+import { gatewayPace, megabytes, type Pace, percent, ratio, type Section, withSpread } from './section.ts';
 import { fenceConfig, GOSSIP_PORT, guard, inLab, OTHER_PORT, openDns, openGateway, startOtherProxy } from './stand.ts';
 
 const MEMBERS = 20;
@@ -86,8 +86,8 @@ export const DSKIT_RELEASES: Section = {
 
 export const DSKIT_GATEWAYS: Section = {
   title: 'Gateways in a dskit ring',
-  method: () =>
-    `The same ring, with ${FEW_PODS} of its pods behind one gateway and ${MANY_PODS} behind another. A second ring runs ${RELEASED}. All four gateways are measured at the same time.`,
+  method: (pace) =>
+    `The same ring, with ${FEW_PODS} of its pods behind one gateway and ${MANY_PODS} behind another. A second ring runs ${RELEASED}. All four gateways are measured at the same time, after ${gatewayPace(pace).settleMs / 1_000} s.`,
   columns: [
     ...[`gateway of ${FEW_PODS}`, `gateway of ${MANY_PODS}`, 'a member'],
     ...[`for each pod, ${MANY_PODS} ÷ ${FEW_PODS}`, 'each further pod'],
@@ -96,7 +96,7 @@ export const DSKIT_GATEWAYS: Section = {
   async measure(addRow, pace) {
     for (const { name, transparent } of VARIANTS) {
       const usages = await forBothBuilds((build) =>
-        inLab((lab) => measureGateways(lab, copyOf(build), transparent, pace)),
+        inLab((lab) => measureGateways(lab, copyOf(build), transparent, gatewayPace(pace))),
       );
       for (const build of BUILDS)
         await addRow(rowName(`dskit pods, ${name}`, build), async () => {

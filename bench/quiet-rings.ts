@@ -7,12 +7,24 @@ import { arrivedAt, openUdpArm, sendDatagrams } from './datagrams.ts';
 import { gossipPacket } from './payloads.ts';
 import { CORES, pin, sleep, start, usageOver } from './processes.ts';
 import { inRounds, valuesOf } from './rounds.ts';
-import { type AddRow, figure, median, megabytes, type Pace, percent, ratio, type Section } from './section.ts';
+import {
+  type AddRow,
+  figure,
+  gatewayPace,
+  median,
+  megabytes,
+  type Pace,
+  percent,
+  ratio,
+  type Section,
+} from './section.ts';
 import { APP_UID, addSender, GOSSIP_PORT, guard, inLab, openGateway, SENDERS } from './stand.ts';
 
 const RINGS = 6;
 const PODS = 60;
-const NEW_PODS = 7;
+const NEW_PODS = 15;
+/** Both gateways share a core, so a new pod must not arrive while the other gateway is still busy with its own. */
+const NEW_POD_PAUSE_MS = 1_500;
 const JOIN_PAUSE_MS = 50;
 /** Datagrams a second that the fences of quiet pods carry: each member sends a ping and an ack, and gets both. */
 const QUIET_RATE = 4 * PODS;
@@ -26,12 +38,12 @@ export function serfArgs(address: string, seed: string | undefined): readonly st
 
 export const QUIET_GATEWAY: Section = {
   title: 'A gateway of quiet serf pods',
-  method: ({ windowMs }) =>
-    `${PODS} real serf agents in ${RINGS} rings, for each build. Over the same ${windowMs / 1_000} s and on the same core, the C forwarder (\`bench/native\`) carries as many datagrams (${QUIET_RATE} a second)
+  method: (pace) =>
+    `${PODS} real serf agents in ${RINGS} rings, for each build, settle for ${gatewayPace(pace).settleMs / 1_000} s. Over the same ${pace.windowMs / 1_000} s and on the same core, the C forwarder (\`bench/native\`) carries as many datagrams (${QUIET_RATE} a second)
 and does nothing else. A new pod's wait lasts from its network namespace to its fence's rules and sockets, and is the median of ${NEW_PODS} further pods.`,
   columns: ['the gateway', 'C', 'gateway ÷ C', "the gateway's memory", "a new pod's wait"],
   measure: (addRow, pace) =>
-    inLab((current) => inLab((released) => measureGateways({ current, released }, addRow, pace))),
+    inLab((current) => inLab((released) => measureGateways({ current, released }, addRow, gatewayPace(pace)))),
 };
 
 async function measureGateways(labs: Record<Build, Lab>, addRow: AddRow, { settleMs, windowMs }: Pace): Promise<void> {
@@ -82,7 +94,8 @@ async function startNode(lab: Lab, dist: Dist): Promise<QuietNode> {
   pin(pid, CORES.proxy);
   return {
     pid,
-    addPod() {
+    async addPod() {
+      await sleep(NEW_POD_PAUSE_MS);
       pods.push(newPod(pods.length));
       return guard(gateway, pods);
     },

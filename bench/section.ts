@@ -40,3 +40,11 @@ export function median(values: readonly number[]): number {
 export function withSpread(values: readonly number[], format: (value: number) => string): string {
   return `${format(median(values))} (${format(Math.min(...values))} to ${format(Math.max(...values))})`;
 }
+
+/**
+ * A gateway's cost falls by half in its first 75 s. During that time, the build that started later would seem to be
+ * the more expensive one.
+ */
+export function gatewayPace(pace: Pace): Pace {
+  return { ...pace, settleMs: 2 * pace.settleMs };
+}
