@@ -66,7 +66,7 @@ imagePullSecrets: []
 # Running gateways pick up a changed token within seconds.
 writeToken: { secret: "", key: token }
 
-# Sized for 10 pods of small Loki, Tempo or Mimir rings, one pod of a Mimir ring of 300, or 60 quiet Serf pods,
+# Sized for 10 pods of small Loki, Tempo or Mimir rings, one pod of a Mimir ring of 200, or 60 quiet Serf pods,
 # per node (docs/operate/sizing.md).
 # There is no CPU limit, because a throttled gateway delays the gossip of its whole node.
 resources:
