@@ -297,7 +297,7 @@ export class PodReconciler {
   }
 
   #isOpening({ plan, file }: DesiredState): boolean {
-    if (this.#node.isRetired || file === undefined || plan.fences.length === 0) return false;
+    if (this.#node.isRetired || this.#isUnfenceable || file === undefined || plan.fences.length === 0) return false;
     const isNetnsAvailable = this.usesNetns(file) || !this.#node.isInUse(file);
     return isNetnsAvailable && this.#failures < FAILING_AFTER_ATTEMPTS;
   }
