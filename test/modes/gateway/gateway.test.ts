@@ -488,11 +488,6 @@ t.test('rules that block gossip are removed, and tested before they are installe
   matches(t, world.context, { needsRuleTest: false }, 'the rules have worked since');
 });
 
-t.test('a pod that no gateway could fence does not delay readiness', async (t) => {
-  const { gateway } = await withPod(t, { fails: 'its rules block gossip', code: 'rules_harm' });
-  matches(t, gateway.pods(), [{ why: 'its rules block gossip', isOpening: undefined }]);
-});
-
 t.test('a problem with the kernel is reported until a fence has opened', async (t) => {
   const { world, clock, after, gateway, spaces } = await withPod(t, { fails: 'no nftables', code: 'kernel_lacks' });
   matches(t, gateway.pods(), [{ kernelProblem: 'no nftables', why: 'has no fence, because no nftables' }]);

@@ -115,7 +115,7 @@ export interface LocalPod {
   /** Why the pod's changed settings have not been applied yet. The text is printed after the pod's name. */
   readonly pendingSettings: string | undefined;
   readonly isOnlyStagePending?: true;
-  /** Set while one of the first FAILING_AFTER_ATTEMPTS attempts to fence the pod is running or due. */
+  /** Set until the first FAILING_AFTER_ATTEMPTS attempts have failed, if the pod's network namespace is available. */
   readonly isOpening?: true;
   /** Set if the pod has no fence because nothing listens on its gossip ports. */
   readonly hasNoListener?: true;
@@ -290,14 +290,14 @@ export class PodReconciler {
       plan: this.#isUnfenceable ? { ...plan, fences: [] } : plan,
       why,
       pendingSettings,
-      ...(this.#isOpening(this.#desired) && { isOpening: true }),
+      ...(this.#isOpening(file) && { isOpening: true }),
       ...(hasNoListener && { hasNoListener }),
       ...(kernelProblem !== undefined && { kernelProblem }),
     };
   }
 
-  #isOpening({ plan, file }: DesiredState): boolean {
-    if (this.#node.isRetired || this.#isUnfenceable || file === undefined || plan.fences.length === 0) return false;
+  #isOpening(file: string | undefined): boolean {
+    if (this.#node.isRetired || file === undefined) return false;
     const isNetnsAvailable = this.usesNetns(file) || !this.#node.isInUse(file);
     return isNetnsAvailable && this.#failures < FAILING_AFTER_ATTEMPTS;
   }

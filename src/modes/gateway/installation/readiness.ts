@@ -61,7 +61,7 @@ export function createReadinessProbe(options: ReadinessOptions): () => Promise<r
     if (!isKnown) return [`the API server has not listed the pods yet${problem === undefined ? '' : `: ${problem}`}`];
     listedMs ??= clock.now();
     const isInitialWait = clock.now() - listedMs < INITIAL_FENCE_WAIT_MS;
-    const waiting = options.pods().filter((one) => one.isOpening || (isInitialWait && isWaiting(one)));
+    const waiting = options.pods().filter((one) => isWaiting(one) && (isInitialWait || one.isOpening));
     if (waiting.length > 0) return waiting.map(({ pod, why }) => oneLine(`${qualifiedName(pod)} ${why}`));
     const reasons = (await findTakeoverBlockers(options)).map((reason) => oneLine(reason));
     if (reasons[0] !== undefined && reasons[0] !== logged) log.warn({}, `this gateway is not ready: ${reasons[0]}`);

@@ -66,6 +66,11 @@ t.test('a gateway on a busy node is not ready while it is still opening fences',
   t.strictSame(await probe(), []);
 });
 
+t.test('a pod that no gateway could fence does not delay readiness', async (t) => {
+  const unfenceable: LocalPod = { ...local('a', 'has rules that block gossip', { fences: [] }), isOpening: true };
+  t.strictSame(await (await open(t, [unfenceable], [])).probe(), []);
+});
+
 t.test('an update waits for the pods of the old gateway', async (t) => {
   const skipped = (name: string, isMisconfigured: boolean) =>
     local(name, 'is skipped', { fences: [], skipped: { isMisconfigured } });
