@@ -14,6 +14,14 @@ export class CliError extends Error {
   }
 }
 
+export function commandError(why: string, options?: ErrorOptions): CliError {
+  return new CliError(EXIT.failure, [oneLine(`ringfence: ${why}`)], options);
+}
+
+export function usageError(why: string): CliError {
+  return new CliError(EXIT.usage, [oneLine(`ringfence: ${why}`)]);
+}
+
 /** Makes any text safe for a terminal: one line of printable ASCII, at most 500 characters. */
 export function oneLine(text: string): string {
   return text

@@ -2,8 +2,9 @@
  * `ringfence await`: exits once the fences are forwarding. memberlist joins only once, at startup, so the app must not
  * start before then. When run as a postStart hook, this command delays the pod's later containers.
  */
+
 import { setTimeout as sleep } from 'node:timers/promises';
-import { CliError, EXIT, oneLine } from '../../base/process/exit.ts';
+import { commandError, EXIT, usageError } from '../../base/process/exit.ts';
 import { keepHeapSmall } from '../../base/process/heap.ts';
 import { parseDuration } from '../../inputs/config/units.ts';
 import { isServiceName, lookUpService, type ServicePresence } from '../../inputs/discovery/service-name.ts';
@@ -40,10 +41,8 @@ export async function awaitFences(flags: AwaitFlags, env: AwaitEnv): Promise<num
   const { admin, service } = flags;
   const timeout = flags.timeout ?? (service ? undefined : DEFAULT_TIMEOUT);
   const timeoutMs = timeout === undefined ? Number.POSITIVE_INFINITY : parseDuration(timeout);
-  if (timeoutMs === undefined)
-    throw new CliError(EXIT.usage, ['ringfence: --timeout must be a duration such as 30s or 2m']);
-  if (service && !isServiceName(service))
-    throw new CliError(EXIT.usage, ['ringfence: --service must have the form NAME.NAMESPACE.svc']);
+  if (timeoutMs === undefined) throw usageError('--timeout must be a duration such as 30s or 2m');
+  if (service && !isServiceName(service)) throw usageError('--service must have the form NAME.NAMESPACE.svc');
 
   const startMs = performance.now();
   const done = new AbortController();
@@ -55,11 +54,8 @@ export async function awaitFences(flags: AwaitFlags, env: AwaitEnv): Promise<num
       const why = await probeAdmin({ admin, path: '/startupz' });
       if (why === undefined) return EXIT.ok;
       const waitedMs = performance.now() - startMs;
-      if (whyGiveUp !== undefined) throw new CliError(EXIT.failure, [`ringfence: stopped waiting: ${whyGiveUp}`]);
-      if (waitedMs >= timeoutMs)
-        throw new CliError(EXIT.failure, [
-          oneLine(`ringfence: timed out waiting for ${admin} after ${timeout}: ${why}`),
-        ]);
+      if (whyGiveUp !== undefined) throw commandError(`stopped waiting: ${whyGiveUp}`);
+      if (waitedMs >= timeoutMs) throw commandError(`timed out waiting for ${admin} after ${timeout}: ${why}`);
       await sleep(service && waitedMs >= LONG_WAIT_MS ? LONG_POLL_MS : POLL_MS);
     }
   } finally {

@@ -1,7 +1,7 @@
 /** `ringfence intercept`: installs, prints or removes the kernel rules of a configuration's transparent fences. */
 
 import { SYSTEM_CLOCK } from '../../base/process/clock.ts';
-import { CliError, EXIT, oneLine } from '../../base/process/exit.ts';
+import { CliError, EXIT, oneLine, usageError } from '../../base/process/exit.ts';
 import { firstStage } from '../../control/adoption/start/first-stage.ts';
 import { openStateFile, type StateFile } from '../../control/adoption/state-file.ts';
 import type { Config } from '../../inputs/config/resolve.ts';
@@ -25,9 +25,7 @@ export interface InterceptFlags {
  * Rejects with a CliError: exit code 78 if no fence is transparent, or 1 if the rules cannot be changed on this host.
  */
 export async function intercept(file: string, flags: InterceptFlags): Promise<number> {
-  if (flags.print === true && flags.remove === true) {
-    throw new CliError(EXIT.usage, ['ringfence: --print cannot be combined with --remove']);
-  }
+  if (flags.print === true && flags.remove === true) throw usageError('--print cannot be combined with --remove');
   const config = readConfigFile(file);
   expectFences(file, config);
   const state = await readState(config);

@@ -1,7 +1,7 @@
 /** The command-line entry point. Each subcommand has its own file, which is loaded on demand. */
 
 import { Command, CommanderError, Option } from 'commander';
-import { CliError, EXIT, oneLine } from '../../base/process/exit.ts';
+import { CliError, EXIT, oneLine, usageError } from '../../base/process/exit.ts';
 import { COMMIT, VERSION } from '../../base/process/version.ts';
 import { print, Refusal } from '../../base/terminal/print.ts';
 import { STAGES } from '../../core/policy/stage.ts';
@@ -12,7 +12,7 @@ import type { DemoFlags } from '../demo/demo.ts';
 import type { InspectFlags } from '../inspect/inspect.ts';
 import type { AwaitFlags } from './await.ts';
 import type { CheckFlags } from './check.ts';
-import type { RingChoice } from './client/other-gateways.ts';
+import type { AdminFlags } from './client/overview.ts';
 import { withToken } from './client/token.ts';
 import type { DryRunFlags } from './gateway/dry-run.ts';
 import type { GatewayFlags } from './gateway/run.ts';
@@ -24,16 +24,18 @@ import type { InjectFlags } from './sidecar/inject.ts';
 import { addWebhookCommand } from './sidecar/webhook-command.ts';
 import type { StageFlags } from './stage/stage.ts';
 import type { StatusFlags } from './status/status.ts';
-import type { WatchFlags } from './watch/watch.ts';
+
+let exitCode: number = EXIT.ok;
+
+/** Commander ignores the result of an action, so each action passes its exit code to this function. */
+async function finish(code: Promise<number> | number): Promise<void> {
+  exitCode = await code;
+}
 
 /** Runs the command in `argv`, which excludes the node executable and the script. Resolves with the exit code. */
 async function main(argv: readonly string[]): Promise<number> {
-  let exitCode: number = EXIT.ok;
-  const finish = async (code: Promise<number> | number) => {
-    exitCode = await code;
-  };
   try {
-    await createProgram(finish).parseAsync(withWaitTime(argv), { from: 'user' });
+    await createProgram().parseAsync(withWaitTime(argv), { from: 'user' });
     return exitCode;
   } catch (error) {
     if (error instanceof CommanderError) return error.exitCode === 0 ? EXIT.ok : EXIT.usage;
@@ -72,12 +74,10 @@ function withWaitTime(argv: readonly string[]): string[] {
   return argv.map((word, i) => (word === '--wait' && isStage(argv[i + 1]) ? `--wait=${DEFAULT_WAIT}` : word));
 }
 
-type Finish = (code: Promise<number> | number) => Promise<void>;
-
 /** Collects the values of a flag that may be repeated. */
 const more = (value: string, before: readonly string[] = []): readonly string[] => [...before, value];
 
-function createProgram(finish: Finish): Command {
+function createProgram(): Command {
   const program = new Command('ringfence')
     .description('A firewall for memberlist gossip that stops separate clusters (rings) from merging.')
     .exitOverride()
@@ -92,7 +92,7 @@ function createProgram(finish: Finish): Command {
     .option('--json', 'print JSON')
     .action(async (flags: CheckFlags) => finish((await import('./check.ts')).check(flags)));
   addTargetFlags(check);
-  addOffline(program, finish);
+  addOffline(program);
   addConfigCommand(program, 'run', 'run the fences defined in a configuration file', async (config: string) => {
     const engines = (await import('../../control/fence/engines.ts')).createEngines();
     await engines.prepare(config);
@@ -152,7 +152,7 @@ function createProgram(finish: Finish): Command {
     .allowExcessArguments()
     .action(async (_, { args }: Command) => finish((await import('./removal/hook.ts')).uninstallHook(args)));
   addWebhookCommand(program, finish);
-  addOnline(program, finish);
+  addOnline(program);
   addOutputFlags(program);
   addExamples(program);
   groupCommands(program);
@@ -178,7 +178,7 @@ function addConfigCommand(program: Command, name: string, summary: string, act: 
     .action((argument: string | undefined, { config }: { readonly config?: string }) => {
       const [file, second] = [argument, config].filter((given) => given !== undefined);
       if (file !== undefined && second === undefined) return act(file);
-      throw new CliError(EXIT.usage, [`ringfence: ${name} needs exactly one configuration file: FILE or -c FILE`]);
+      throw usageError(`${name} needs exactly one configuration file: FILE or -c FILE`);
     });
 }
 
@@ -193,7 +193,7 @@ type GatewayCommandFlags = DryRunFlags &
 async function gatewayCommand({ config, dryRun, remove, allowAll, ...flags }: GatewayCommandFlags): Promise<number> {
   if (remove === true || allowAll === true)
     return (await import('./gateway/remove-rules.ts')).changeNodeRules(flags.netns, remove ? 'remove' : 'allowAll');
-  if (config === undefined) throw new CliError(EXIT.usage, ['ringfence: gateway needs a configuration: -c FILE']);
+  if (config === undefined) throw usageError('gateway needs a configuration: -c FILE');
   if (dryRun === true) return (await import('./gateway/dry-run.ts')).dryRunGateway(config, flags);
   return (await import('./gateway/run.ts')).runGateway(config, flags);
 }
@@ -204,12 +204,9 @@ async function statusCommand(flags: StatusFlags): Promise<number> {
 }
 
 /** Adds the subcommands that need only files, not a running fence. */
-function addOffline(program: Command, finish: Finish): void {
-  addConfigCommand(
-    program,
-    'check-config',
-    'validate a configuration file, and summarise its settings',
-    async (file: string) => finish(await (await import('./config.ts')).checkConfig(file)),
+function addOffline(program: Command): void {
+  addConfigCommand(program, 'check-config', 'validate a configuration file, and summarise its settings', async (file) =>
+    finish((await import('./config.ts')).checkConfig(file)),
   );
   program
     .command('schema')
@@ -262,7 +259,7 @@ function addOffline(program: Command, finish: Finish): void {
 }
 
 /** Adds the subcommands that query a running fence. */
-function addOnline(program: Command, finish: Finish): void {
+function addOnline(program: Command): void {
   const online = (name: string) =>
     program
       .command(name)
@@ -307,7 +304,7 @@ function addOnline(program: Command, finish: Finish): void {
     .option('--ring <name>', 'the name of the ring, if the process has several')
     .option('--admin <url>', 'admin API of the fence', DEFAULT_ADMIN)
     .option('--token <token>', 'write token (or RINGFENCE_TOKEN)')
-    .action(async (flags: RingChoice) => finish((await import('./rejoin.ts')).rejoinCommand(withToken(flags))));
+    .action(async (flags: AdminFlags) => finish((await import('./rejoin.ts')).rejoinCommand(withToken(flags))));
   online('status')
     .description('show the health of each ring, what needs attention, and what to do next')
     .option('-v, --verbose', 'print every detail: counters, settings, and each alarm and note')
@@ -317,7 +314,7 @@ function addOnline(program: Command, finish: Finish): void {
     .action(async (flags: StatusFlags) => finish(statusCommand(withToken(flags))));
   online('watch')
     .description('show a ring live: its members, rejected traffic, and whether the next stage is safe')
-    .action(async (flags: WatchFlags) => finish((await import('./watch/watch.ts')).watch(withToken(flags))));
+    .action(async (flags: AdminFlags) => finish((await import('./watch/watch.ts')).watch(withToken(flags))));
 }
 
 // A closed pipe, as in `ringfence status | head`, is not an error.

@@ -1,5 +1,5 @@
 /** `ringfence rejoin`: makes a fence join the halves of a split ring, and prints the outcome for each member. */
-import { CliError, EXIT, oneLine } from '../../base/process/exit.ts';
+import { commandError, EXIT, oneLine } from '../../base/process/exit.ts';
 import { groupBy } from '../../base/process/group-by.ts';
 import { paragraph } from '../../base/terminal/layout.ts';
 import { print, Refusal } from '../../base/terminal/print.ts';
@@ -8,7 +8,8 @@ import { isComplete, readResponse } from '../../control/api/read.ts';
 import { rejoinSchema } from '../../control/api/rejoin.ts';
 import { callAdmin } from './client/admin.ts';
 import { nameAndAddress } from './client/obstacles.ts';
-import { findRing, type RingChoice } from './client/other-gateways.ts';
+import { findRing } from './client/other-gateways.ts';
+import type { AdminFlags } from './client/overview.ts';
 
 /**
  * The timeout for the rejoin request. The fence stops starting push/pull exchanges after 40 s, and those already
@@ -17,13 +18,13 @@ import { findRing, type RingChoice } from './client/other-gateways.ts';
 const TIMEOUT_MS = 90_000;
 
 /** Rejects with a CliError unless every listed member is in the ring afterwards. */
-export async function rejoinCommand(flags: RingChoice): Promise<number> {
+export async function rejoinCommand(flags: AdminFlags): Promise<number> {
   const { admin } = await findRing(flags);
   const call = { admin, token: flags.token, isDiscovered: admin !== flags.admin, timeoutMs: TIMEOUT_MS };
   const body = await callAdmin({ ...call, path: '/api/v1/rejoin', body: { ring: flags.ring } });
   const response = readResponse(rejoinSchema, body);
   if (response === undefined || !isComplete(response.members))
-    throw new CliError(EXIT.failure, ['ringfence: the response did not come from a fence']);
+    throw commandError('the response did not come from a fence');
   const { ring, fence, members } = response;
   const joined = members.filter(({ outcome }) => outcome === 'joined');
   if (members.length === 0) print([`${ring}: nothing to do, because ${fence} already sees every expected member`]);

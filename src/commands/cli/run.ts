@@ -6,7 +6,7 @@ import { limitHeapGrowth } from '../../base/process/heap.ts';
 import { type ProcessSignals, takeSignals } from '../../base/process/signals.ts';
 import { VERSION } from '../../base/process/version.ts';
 import type { StateFile } from '../../control/adoption/state-file.ts';
-import { createEngines, type Engines } from '../../control/fence/engines.ts';
+import type { Engines } from '../../control/fence/engines.ts';
 import { Fence } from '../../control/fence/fence.ts';
 import { Rings } from '../../control/ring/rings.ts';
 import { createLog, type Log } from '../../control/telemetry/log/log.ts';
@@ -29,7 +29,7 @@ import { expectFences, readConfigWithText } from './config.ts';
  * Runs the fences of `file` until a signal stops them, and resolves with the exit code. Rejects with a CliError if
  * startup fails.
  */
-export async function run(file: string, engines = createEngines()): Promise<number> {
+export async function run(file: string, engines: Engines): Promise<number> {
   const { config, text } = readConfigWithText(file);
   expectFences(file, config);
   expectPodsKnown(file, config);
@@ -125,12 +125,7 @@ async function open(
     if (error instanceof FileError) {
       throw new CliError(EXIT.config, [`ringfence: ${error.setting}: ${oneLine(error.message)}`], { cause: error });
     }
-    if (error instanceof StartError || error instanceof AdminStartError) {
-      throw new CliError(EXIT.failure, [`ringfence: cannot start: ${oneLine(error.message)}${wayOut(error)}`], {
-        cause: error,
-      });
-    }
-    throw error;
+    return cannotStart(error, wayOut);
   }
 }
 
@@ -144,8 +139,15 @@ async function isRunningOnHost({ mode }: FenceConfig): Promise<boolean> {
   return Boolean((await findListeners(OWN_NETWORK, mode.port))?.length);
 }
 
+/** Turns an expected failure to start into a CliError. */
+export function cannotStart(error: unknown, adviceFor: typeof wayOut = () => ''): never {
+  if (!(error instanceof FileError || error instanceof StartError || error instanceof AdminStartError)) throw error;
+  const code = error instanceof FileError ? EXIT.config : EXIT.failure;
+  throw new CliError(code, [`ringfence: cannot start: ${oneLine(error.message)}${adviceFor(error)}`], { cause: error });
+}
+
 /** Returns advice to append to the error message when an address cannot be bound. */
-function wayOut(error: StartError | AdminStartError): string {
+function wayOut(error: Error): string {
   const { code, address = '', port } = (error.cause ?? {}) as { code?: string; address?: string; port?: number };
   if (error instanceof StartError && error.code === 'port_in_use')
     return '. Stop that process, or change transparent.proxyPort';

@@ -7,7 +7,7 @@ import { addAbortSignal, pipeline } from 'node:stream';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { createGunzip } from 'node:zlib';
-import { CliError, EXIT, oneLine } from '../../base/process/exit.ts';
+import { commandError } from '../../base/process/exit.ts';
 import { u16be } from './capture/bytes.ts';
 
 const CHUNK_BYTES = 1024 * 1024;
@@ -48,9 +48,7 @@ export async function* readInput(file: string, options: InputOptions): AsyncGene
   } catch (error) {
     if (signal.aborted) return;
     const { code = '', message } = error as NodeJS.ErrnoException;
-    throw new CliError(EXIT.failure, [oneLine(`ringfence: ${file}: ${READ_ERRORS[code] ?? message}`)], {
-      cause: error,
-    });
+    throw commandError(`${file}: ${READ_ERRORS[code] ?? message}`, { cause: error });
   }
 }
 

@@ -1,6 +1,6 @@
 /** `ringfence inspect FILE|-`: reads a packet capture, and reports which peers exchange gossip with a ring. */
 
-import { CliError, EXIT, oneLine } from '../../base/process/exit.ts';
+import { CliError, commandError, EXIT, oneLine, usageError } from '../../base/process/exit.ts';
 import { limitHeapGrowth } from '../../base/process/heap.ts';
 import { takeSignals } from '../../base/process/signals.ts';
 import type { Keyring } from '../../core/protocol/encryption.ts';
@@ -111,16 +111,15 @@ const PORTS_MAX = 64;
 
 /** Parses the values of `--port`: `any`, or comma-separated port numbers. */
 export function parsePorts(values: readonly string[]): PortFilter {
-  const fail = (why: string) => new CliError(EXIT.usage, [oneLine(`ringfence: --port: ${why}`)]);
   const words = values.flatMap((value) => value.split(','));
   if (words.includes('any')) return { any: true, matches: () => true, text: 'any port' };
   const ports = new Set(words.length === 0 ? [DEFAULT_PORT] : []);
   for (const word of words) {
     const port = /^\d{1,5}$/.test(word) ? Number(word) : 0;
-    if (port < 1 || port > 65_535) throw fail(`not a port number: ${word}`);
+    if (port < 1 || port > 65_535) throw usageError(`--port: not a port number: ${word}`);
     ports.add(port);
   }
-  if (ports.size > PORTS_MAX) throw fail(`at most ${PORTS_MAX} ports`);
+  if (ports.size > PORTS_MAX) throw usageError(`--port: at most ${PORTS_MAX} ports`);
   return { any: false, matches: (port) => ports.has(port), text: `port ${[...ports].join(', ')}` };
 }
 
@@ -128,7 +127,7 @@ async function readKeys(files: readonly string[]): Promise<Keyring | undefined> 
   try {
     return (await openGossipKeys(files, () => {})).keyring();
   } catch (error) {
-    if (error instanceof FileError) throw new CliError(EXIT.failure, [oneLine(`ringfence: ${error.message}`)]);
+    if (error instanceof FileError) throw commandError(`${error.message}`);
     throw error;
   }
 }

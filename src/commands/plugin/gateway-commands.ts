@@ -10,7 +10,7 @@ import { PROGRAM_VARIABLE } from '../../report/findings/commands.ts';
 import type { FindingCode } from '../../report/findings/table.ts';
 import type { Target } from '../check/target.ts';
 import type { Choice } from '../cli/client/overview.ts';
-import { offAdvice } from '../cli/stage/reasons.ts';
+import { offAdvice } from '../cli/stage/remark.ts';
 import { STATUS_EXIT } from '../cli/status/exit-code.ts';
 import { type Cluster, describeCluster, resolveCluster } from './context.ts';
 import { lowerRing } from './emergency/lower-ring.ts';

@@ -1,6 +1,6 @@
 /** A client for a running fence's admin API, with a timeout and a size limit. Every error message is one line. */
 
-import { CliError, EXIT, oneLine } from '../../../base/process/exit.ts';
+import { CliError, commandError, EXIT, oneLine } from '../../../base/process/exit.ts';
 import { parseJson } from '../../../base/process/json.ts';
 import { inLanes } from '../../../base/process/lanes.ts';
 import { errorSchema } from '../../../control/api/error.ts';
@@ -123,21 +123,16 @@ async function callOnce(
   const { timeoutMs = TIMEOUT_MS } = call;
   const body = call.body === undefined ? undefined : JSON.stringify(call.body);
   if (body !== undefined) headers.set('content-type', 'application/json');
-  const init: RequestInit = { headers, redirect: 'error', signal };
-  if (body !== undefined) Object.assign(init, { method: 'POST', body });
   try {
-    const response = await fetch(url, init);
+    const response = await fetch(url, { headers, redirect: 'error', signal, ...(body && { method: 'POST', body }) });
     const answer = parseJson(await readBounded(response));
     if (response.status !== 200) throw new AdminRefusal(url, response, answer);
     if (answer === undefined) throw new Error('the response is not JSON: is this the admin API of a fence?');
     return answer;
   } catch (error) {
     if (error instanceof CliError) throw error;
-    throw fail(
-      url,
-      body !== undefined && isConnectionBroken(error) ? BROKEN_WRITE_WHY : reasonOf(error, timeoutMs),
-      error,
-    );
+    const isBrokenWrite = body !== undefined && isConnectionBroken(error);
+    throw fail(url, isBrokenWrite ? BROKEN_WRITE_WHY : reasonOf(error, timeoutMs), error);
   }
 }
 
@@ -170,27 +165,28 @@ export function adminAt(address: string, admin: string): string {
 /** How many admin APIs are queried concurrently. This stays below the default limit on open files. */
 const LANES = 256;
 
-export async function askEach<Target>(
-  targets: Iterable<Target>,
-  ask: (target: Target) => Promise<void>,
-): Promise<void> {
-  await inLanes(targets, LANES, ask);
+export function askEach<Target>(targets: Iterable<Target>, ask: (target: Target) => Promise<void>): Promise<void> {
+  return inLanes(targets, LANES, ask);
 }
 
 /** The process has no fence that the flags select. */
 export class NoFenceError extends CliError {
   override readonly name = 'NoFenceError';
-  constructor(lines: readonly string[]) {
-    super(EXIT.failure, lines);
+  constructor(why: string, notes: readonly string[] = []) {
+    super(EXIT.failure, [oneLine(`ringfence: ${why}`), ...notes]);
   }
 }
 
 export function noSuchFence(fence: string, names: readonly string[]): CliError {
-  return new NoFenceError([oneLine(`ringfence: no fence named ${fence}; known fences: ${names.join(', ')}`)]);
+  return new NoFenceError(`no fence named ${fence}; known fences: ${names.join(', ')}`);
 }
 
 /** `rings` holds the existing ring names, as the API shows them. `notes` are extra lines for the error. */
 export function noSuchRing(ring: string, rings: readonly string[], notes: readonly string[] = []): CliError {
   const names = [...new Set(rings)].join(', ') || 'none';
-  return new NoFenceError([oneLine(`ringfence: no ring named ${ring} here; known rings: ${names}`), ...notes]);
+  return new NoFenceError(`no ring named ${ring} here; known rings: ${names}`, notes);
+}
+
+export function severalRings(rings: readonly string[]): CliError {
+  return commandError(`this process has several rings; choose one with --ring: ${[...new Set(rings)].join(', ')}`);
 }

@@ -1,6 +1,6 @@
 /** Queries and reads /api/v1/adoption. */
 
-import { CliError, EXIT, oneLine } from '../../../base/process/exit.ts';
+import { type CliError, commandError, oneLine } from '../../../base/process/exit.ts';
 import {
   type Adoption,
   adoptionSchema,
@@ -36,7 +36,7 @@ export async function askBriefAdoption(call: Omit<AdminCall, 'path'>): Promise<B
 }
 
 export function invalidAdoption(): CliError {
-  return new CliError(EXIT.failure, ['ringfence: the response to /api/v1/adoption did not come from a fence']);
+  return commandError('the response to /api/v1/adoption did not come from a fence');
 }
 
 /** Sorts fences so that those whose app has not gossiped yet come last, because they know no members. */

@@ -6,9 +6,9 @@ import { oneLine } from '../../../base/process/exit.ts';
 import { parseJson } from '../../../base/process/json.ts';
 import { serverTimeSchema } from '../../../control/api/overview.ts';
 import { readResponse } from '../../../control/api/read.ts';
-import type { WriteToken } from '../../../report/admin/auth.ts';
 import type { Overview } from '../../../report/admin/overview/model.ts';
 import { type AdminCall, AdminRefusal, sendSigned, whyUnanswered } from './admin.ts';
+import type { AdminFlags } from './overview.ts';
 import { readOverview } from './overview.ts';
 import { ANSWER_MAX_BYTES, fail, readBounded, reasonOf, targetOf } from './transport.ts';
 
@@ -27,17 +27,12 @@ const REFUSALS: Readonly<Record<number, string>> = {
   503: 'returned HTTP 503: too many browser tabs and watch commands are connected',
 };
 
-interface Source {
-  readonly admin: string;
-  readonly token?: WriteToken | undefined;
-}
-
 /**
  * Yields updates until `signal` is aborted. If the first connection delivers no overview, the address may be wrong, so
  * this throws a CliError instead of reconnecting.
  */
 export async function* followEvents(
-  { admin, token }: Source,
+  { admin, token }: AdminFlags,
   signal: AbortSignal,
   clock: Clock = SYSTEM_CLOCK,
 ): AsyncGenerator<Update> {
@@ -64,16 +59,15 @@ export async function* followEvents(
 
 async function* readStream(call: AdminCall, signal: AbortSignal, clock: Clock): AsyncGenerator<string> {
   const ending = new AbortController();
-  const end = () => ending.abort();
+  const either = AbortSignal.any([signal, ending.signal]);
   const expectMore = () =>
     clock.after(SILENCE_MAX_MS, () => ending.abort(new Error(`no data for ${SILENCE_MAX_MS / 1_000} s`)));
   let cancel = expectMore();
-  signal.addEventListener('abort', end);
   try {
     const url = targetOf(call);
     const accept = 'text/event-stream';
     const response = await sendSigned(call, async (signed) => {
-      const opened = await fetch(url, { headers: { accept, ...signed }, redirect: 'error', signal: ending.signal });
+      const opened = await fetch(url, { headers: { accept, ...signed }, redirect: 'error', signal: either });
       if (opened.status === 403) throw new AdminRefusal(url, opened, parseJson(await readBounded(opened)));
       return opened;
     });
@@ -81,15 +75,14 @@ async function* readStream(call: AdminCall, signal: AbortSignal, clock: Clock): 
     if (response.body === null || !response.headers.get('content-type')?.startsWith(accept)) {
       throw new Error(`the response is not an event stream: ${NO_FENCE}`);
     }
-    for await (const chunk of response.body.pipeThrough(new TextDecoderStream(), { signal: ending.signal })) {
+    for await (const chunk of response.body.pipeThrough(new TextDecoderStream(), { signal: either })) {
       cancel();
       yield chunk;
       cancel = expectMore();
     }
   } finally {
     cancel();
-    signal.removeEventListener('abort', end);
-    end();
+    ending.abort();
   }
 }
 

@@ -1,6 +1,6 @@
 /** Recognises a gateway that fences no pods, because Ringfence is off or the gateway has retired. */
 
-import { CliError, EXIT, oneLine } from '../../../base/process/exit.ts';
+import { commandError } from '../../../base/process/exit.ts';
 import type { Overview } from '../../../report/admin/overview/model.ts';
 import { type AdminCall, NoFenceError } from './admin.ts';
 import { askOverview } from './overview.ts';
@@ -15,5 +15,5 @@ export async function explainMissingFence(error: unknown, { admin, token }: Omit
     error instanceof NoFenceError ? await askOverview({ admin, token }).catch(() => undefined) : undefined;
   if (overview === undefined || !isOffOrRetired(overview)) return error;
   const { head, text } = overview.verdict;
-  return new CliError(EXIT.failure, [oneLine(`ringfence: ${head}. ${text}`)], { cause: error });
+  return commandError(`${head}. ${text}`, { cause: error });
 }

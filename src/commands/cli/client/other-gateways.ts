@@ -16,6 +16,7 @@ import { listPods } from '../../../inputs/kubernetes/pod-watch.ts';
 import type { WriteToken } from '../../../report/admin/auth.ts';
 import { adminAt, askEach, callAdmin, noSuchRing, whyUnanswered } from './admin.ts';
 import { adoptionPath, askAdoption, askBriefAdoption, informedFirst } from './adoption.ts';
+import type { AdminFlags } from './overview.ts';
 
 /**
  * The Kubernetes label that the chart gives gateway pods. Only the gateway's own namespace is searched, because anyone
@@ -49,18 +50,11 @@ export interface GatewaySurvey {
   readonly missing: readonly string[];
 }
 
-/** The flags that select the admin API and the ring. */
-export interface RingChoice {
-  readonly admin: string;
-  readonly token?: WriteToken | undefined;
-  readonly ring?: string | undefined;
-}
-
 /**
  * Returns the admin API URL and the fences of the process that --admin points to. If that process is a gateway whose
  * node has no pod of the ring, returns the URL and fences of a gateway that has such a pod.
  */
-export async function findRing({ admin, token, ring }: RingChoice): Promise<GatewayFences> {
+export async function findRing({ admin, token, ring }: AdminFlags): Promise<GatewayFences> {
   const { node, fences } = await askBriefAdoption({ admin, token });
   const isOfRing = ({ cluster }: BriefFence): boolean => cluster === ring;
   if (ring === undefined || node === undefined || fences.some(isOfRing)) return { admin, fences };
@@ -135,36 +129,36 @@ interface Search {
 
 /** Queries the other nodes' gateways for their fences. `admin` and `node` identify the local gateway. */
 export async function askOtherGateways(
-  { admin, token }: RingChoice,
+  { admin, token }: AdminFlags,
   node: string,
   { reported = [], isEnough }: Search = {},
 ): Promise<GatewaySurvey> {
   const answered = new Map<string, GatewayFences>();
   const failed = new Map<string, string>();
   const notAsked: string[] = [];
-  await new Promise<unknown>((resolve, reject) => {
-    const ask = async (gateway: GatewayAt) => {
-      const answer = gateway.admin === undefined ? 'has no address yet' : await askGateway(gateway.admin, token);
-      if (typeof answer === 'string') {
-        failed.set(gateway.node, oneLine(`NO RESPONSE from ${gateway.node} (${gateway.name}): ${answer}`));
-        return;
-      }
-      // During a rolling update, a node has two gateways, and one of them is still starting or stopping its fences.
-      // Prefer the gateway with more fences.
-      if (answer.fences.length >= (answered.get(gateway.node)?.fences.length ?? 0)) answered.set(gateway.node, answer);
-      if (isEnough?.(answer)) resolve(undefined);
-    };
-    const askListed = async () => {
-      const listed = await listGateways(admin, node, LIST_MAX_MS);
-      if (typeof listed === 'string') notAsked.push(oneLine(`Other nodes were not queried: ${listed}`));
-      else
-        await askEach(
-          listed.filter((gateway) => gateway.node !== node),
-          ask,
-        );
-    };
-    Promise.all([askEach(reported, ask), askListed()]).then(resolve, reject);
-  });
+  const { promise: searching, resolve, reject } = Promise.withResolvers<unknown>();
+  const ask = async (gateway: GatewayAt) => {
+    const answer = gateway.admin === undefined ? 'has no address yet' : await askGateway(gateway.admin, token);
+    if (typeof answer === 'string') {
+      failed.set(gateway.node, oneLine(`NO RESPONSE from ${gateway.node} (${gateway.name}): ${answer}`));
+      return;
+    }
+    // During a rolling update, a node has two gateways, and one of them is still starting or stopping its fences.
+    // Prefer the gateway with more fences.
+    if (answer.fences.length >= (answered.get(gateway.node)?.fences.length ?? 0)) answered.set(gateway.node, answer);
+    if (isEnough?.(answer)) resolve(undefined);
+  };
+  const askListed = async () => {
+    const listed = await listGateways(admin, node, LIST_MAX_MS);
+    if (typeof listed === 'string') notAsked.push(oneLine(`Other nodes were not queried: ${listed}`));
+    else
+      await askEach(
+        listed.filter((gateway) => gateway.node !== node),
+        ask,
+      );
+  };
+  Promise.all([askEach(reported, ask), askListed()]).then(resolve, reject);
+  await searching;
   const missing = [...failed].flatMap(([name, line]) => (answered.has(name) ? [] : line));
   return { answered: [...answered.values()], missing: [...missing.sort(), ...notAsked] };
 }

@@ -3,11 +3,12 @@
  * selects rings and colours.
  */
 
-import { CliError, EXIT } from '../../../base/process/exit.ts';
+import { commandError } from '../../../base/process/exit.ts';
 import { type Block, paragraph } from '../../../base/terminal/layout.ts';
 import { type Text, type Tone, toned } from '../../../base/terminal/text.ts';
 import { overviewSchema } from '../../../control/api/overview.ts';
 import { readResponse } from '../../../control/api/read.ts';
+import type { WriteToken } from '../../../report/admin/auth.ts';
 import type {
   Advice,
   ForeignTraffic,
@@ -21,14 +22,20 @@ import { type AdminCall, callAdmin } from './admin.ts';
 
 /** The flags that select a fence or a ring. */
 export interface Choice {
-  readonly fence?: string;
-  readonly ring?: string;
+  readonly fence?: string | undefined;
+  readonly ring?: string | undefined;
+}
+
+/** The flags of every command that queries a running fence. */
+export interface AdminFlags extends Choice {
+  readonly admin: string;
+  readonly token?: WriteToken | undefined;
 }
 
 /** Rejects with a CliError if the request fails. */
 export async function askOverview(call: Omit<AdminCall, 'path'>): Promise<Overview> {
   const overview = readOverview(await callAdmin({ ...call, path: '/api/v1/overview' }));
-  if (overview === undefined) throw new CliError(EXIT.failure, ["ringfence: the response is not a fence's overview"]);
+  if (overview === undefined) throw commandError("the response is not a fence's overview");
   return overview;
 }
 

@@ -1,5 +1,5 @@
 /** Finds the write token for a command. */
-import { readFileSync } from 'node:fs';
+import { readOrEmpty } from '../../../base/process/files.ts';
 import type { WriteToken } from '../../../report/admin/auth.ts';
 
 /**
@@ -8,16 +8,7 @@ import type { WriteToken } from '../../../report/admin/auth.ts';
  */
 export function withToken<Flags extends { readonly token?: WriteToken | undefined }>(flags: Flags): Flags {
   const { GATEWAY_TOKENS_FILE = '', RINGFENCE_TOKEN = '' } = process.env;
-  const valid = () => [...new Set([...linesOf(GATEWAY_TOKENS_FILE), RINGFENCE_TOKEN])];
+  // The file exists only in a gateway's pod, and the gateway already logs any failure to write it.
+  const valid = () => [...new Set([...readOrEmpty(GATEWAY_TOKENS_FILE).split('\n'), RINGFENCE_TOKEN])];
   return { ...flags, token: flags.token ?? { valid } };
-}
-
-function linesOf(file: string): readonly string[] {
-  try {
-    return readFileSync(file, 'utf8').split('\n');
-  } catch {
-    // Ignore read errors. The tokens file exists only in a gateway's pod, and the gateway already logs any failure to
-    // write it.
-    return [];
-  }
 }

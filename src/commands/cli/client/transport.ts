@@ -3,7 +3,7 @@
  * `ringfence await` uses it in the init container of every pod.
  */
 
-import { CliError, EXIT, oneLine } from '../../../base/process/exit.ts';
+import { CliError, EXIT, oneLine, usageError } from '../../../base/process/exit.ts';
 import { DEFAULT_ADMIN } from '../../../report/admin/http.ts';
 
 /** The default timeout. It is short because the API responds from memory. */
@@ -38,9 +38,8 @@ export async function probeAdmin(call: AdminPath): Promise<string | undefined> {
 /** Returns the URL of a call. Throws a CliError if `admin` is not an HTTP URL. */
 export function targetOf({ admin, path }: AdminPath): URL {
   const base = URL.canParse(admin) ? new URL(admin) : undefined;
-  if (base === undefined || !/^https?:$/.test(base.protocol)) {
-    throw new CliError(EXIT.usage, [`ringfence: --admin must be an http URL such as ${DEFAULT_ADMIN}`]);
-  }
+  if (base === undefined || !/^https?:$/.test(base.protocol))
+    throw usageError(`--admin must be an http URL such as ${DEFAULT_ADMIN}`);
   return new URL(path, base);
 }
 

@@ -2,7 +2,7 @@
 
 import { networkInterfaces } from 'node:os';
 import { SYSTEM_CLOCK } from '../../../base/process/clock.ts';
-import { CliError, EXIT, oneLine } from '../../../base/process/exit.ts';
+import { EXIT, usageError } from '../../../base/process/exit.ts';
 import { limitHeapGrowth } from '../../../base/process/heap.ts';
 import { takeSignals } from '../../../base/process/signals.ts';
 import { VERSION } from '../../../base/process/version.ts';
@@ -16,15 +16,13 @@ import { readCniResults } from '../../../modes/gateway/node/node-addresses.ts';
 import { openPodKernel } from '../../../modes/gateway/node/pod-kernel.ts';
 import { listensIn, readSocketsIn } from '../../../modes/gateway/ports/listeners.ts';
 import { watchConfig } from '../../../modes/run/reload.ts';
-import { StartError } from '../../../proxy/contract.ts';
 import { InspectionScheduler } from '../../../proxy/inspection/scheduler.ts';
 import { CAP_NET_RAW } from '../../../proxy/transparent/kernel/host-checks.ts';
 import { openPodNetwork } from '../../../proxy/transparent/pod-network.ts';
 import { loadSyscalls, type Syscalls } from '../../../proxy/transparent/syscalls.ts';
-import { type AdminOptions, type AdminServer, AdminStartError, startAdmin } from '../../../report/admin/server.ts';
-import type { ProcessState } from '../../../report/admin/state.ts';
+import { startAdmin } from '../../../report/admin/server.ts';
 import { expectGateway, readConfigWithText } from '../config.ts';
-import { watchCrashes } from '../run.ts';
+import { cannotStart, watchCrashes } from '../run.ts';
 import { openApi } from './dry-run.ts';
 
 export interface GatewayFlags {
@@ -44,9 +42,7 @@ export async function runGateway(file: string, flags: GatewayFlags): Promise<num
   const settings = expectGateway(file, config);
   const api = openApi(file, settings);
   const nodeName = flags.node ?? process.env['NODE_NAME'] ?? '';
-  if (nodeName === '') {
-    throw new CliError(EXIT.usage, ['ringfence: the node name is missing: pass --node NAME, or set NODE_NAME']);
-  }
+  if (nodeName === '') throw usageError('the node name is missing: pass --node NAME, or set NODE_NAME');
   const calls = await loadCalls();
   const whyUnconfined = confineProcess(calls);
   const clock = SYSTEM_CLOCK;
@@ -91,7 +87,7 @@ export async function runGateway(file: string, flags: GatewayFlags): Promise<num
       listens: (path, port) => listensIn(calls, path, port),
       readSockets: (path) => readSocketsIn(calls, path),
       openPod: (path) => openPodKernel(calls, path),
-      startAdmin: openAdmin,
+      startAdmin: (state, admin) => startAdmin(state, admin).catch(cannotStart),
     };
     const gateway = await assembly.start(node);
     limitHeapGrowth();
@@ -115,17 +111,7 @@ export async function loadCalls(): Promise<Syscalls> {
     for (const capability of [CAP_SYS_ADMIN, CAP_NET_RAW]) calls.raiseCapability(capability);
     return calls;
   } catch (error) {
-    if (!(error instanceof StartError)) throw error;
-    throw new CliError(EXIT.failure, [`ringfence: cannot start: ${oneLine(error.message)}`], { cause: error });
-  }
-}
-
-async function openAdmin(state: ProcessState, admin: AdminOptions): Promise<AdminServer> {
-  try {
-    return await startAdmin(state, admin);
-  } catch (error) {
-    if (!(error instanceof AdminStartError)) throw error;
-    throw new CliError(EXIT.failure, [`ringfence: cannot start: ${oneLine(error.message)}`], { cause: error });
+    return cannotStart(error);
   }
 }
 

@@ -4,7 +4,7 @@
  */
 
 import { SYSTEM_CLOCK, sleep } from '../../../base/process/clock.ts';
-import { CliError, EXIT } from '../../../base/process/exit.ts';
+import { EXIT, usageError } from '../../../base/process/exit.ts';
 import { createApi, settingsInPod } from '../../../inputs/kubernetes/api.ts';
 import { RING_KIND, ringsPath } from '../../../inputs/kubernetes/gossip-ring.ts';
 import { switchPathOf } from '../../../inputs/kubernetes/off-switch.ts';
@@ -30,11 +30,10 @@ const POLL_MS = 500;
 export async function uninstallHook(args: readonly string[]): Promise<number> {
   const { NAMESPACE: namespace, NAME: release, IMAGE: image, NETNS_DIR: netnsDir, PULL_SECRETS = '' } = process.env;
   const settings = settingsInPod(process.env);
-  if (settings === undefined || namespace === undefined || release === undefined || args.length > 0) {
-    throw new CliError(EXIT.usage, [
-      'ringfence: only the Helm chart of the same version runs this command. Run kubectl ringfence off, and then helm uninstall with --no-hooks',
-    ]);
-  }
+  if (settings === undefined || namespace === undefined || release === undefined || args.length > 0)
+    throw usageError(
+      'only the Helm chart of the same version runs this command. Run kubectl ringfence off, and then helm uninstall with --no-hooks',
+    );
   const pullSecrets = PULL_SECRETS.split(' ').filter((name) => name !== '');
   const installation = { namespace, release, image, netnsDir, pullSecrets };
   const log = (line: string) => void process.stdout.write(`${line}\n`);

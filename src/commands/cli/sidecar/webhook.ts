@@ -1,14 +1,14 @@
 /** `ringfence webhook`: serves the API server's admission reviews of new pods, until a signal stops it. */
+
 import { setTimeout as sleep } from 'node:timers/promises';
 import { SYSTEM_CLOCK } from '../../../base/process/clock.ts';
-import { CliError, EXIT, oneLine } from '../../../base/process/exit.ts';
+import { EXIT, usageError } from '../../../base/process/exit.ts';
 import { limitHeapGrowth } from '../../../base/process/heap.ts';
 import { type ProcessSignals, takeSignals } from '../../../base/process/signals.ts';
 import { VERSION } from '../../../base/process/version.ts';
 import { createLog, type Log, type LogOptions } from '../../../control/telemetry/log/log.ts';
 import { formatEndpoint } from '../../../core/protocol/address.ts';
 import { api as apiSchema } from '../../../inputs/config/pods-schema.ts';
-import { FileError } from '../../../inputs/config/secrets/watched-files.ts';
 import { parseDuration, parseEndpoint } from '../../../inputs/config/units.ts';
 import { isServiceName } from '../../../inputs/discovery/service-name.ts';
 import { type ApiSettings, createApi, settingsInPod, type WritableApi } from '../../../inputs/kubernetes/api.ts';
@@ -18,9 +18,8 @@ import { OwnCertificate } from '../../../modes/webhook/own-certificate.ts';
 import type { CertificateSource } from '../../../modes/webhook/server.ts';
 import { startWebhook, type Webhook, type WebhookOptions } from '../../../modes/webhook/webhook.ts';
 import type { Endpoint } from '../../../proxy/contract.ts';
-import { AdminStartError } from '../../../report/admin/server.ts';
 import { expectGateway, readConfigWithText } from '../config.ts';
-import { watchCrashes } from '../run.ts';
+import { cannotStart, watchCrashes } from '../run.ts';
 import type { SidecarFlags } from './flags.ts';
 
 export interface WebhookFlags extends SidecarFlags {
@@ -59,9 +58,9 @@ export async function runWebhook({ logLevel, logFormat, ...flags }: WebhookFlags
   } = flags;
   // The timeout becomes part of a shell script.
   if (flags.awaitTimeout && parseDuration(flags.awaitTimeout) === undefined)
-    throw new CliError(EXIT.usage, ['ringfence: --await-timeout must be a duration such as 90s or 10m']);
+    throw usageError('--await-timeout must be a duration such as 90s or 10m');
   if (flags.awaitService && !isServiceName(flags.awaitService))
-    throw new CliError(EXIT.usage, ['ringfence: --await-service must have the form NAME.NAMESPACE.svc']);
+    throw usageError('--await-service must have the form NAME.NAMESPACE.svc');
   const options = {
     listen: endpointOf('--listen', listen),
     adminAddress: endpointOf('--admin-address', adminAddress),
@@ -106,19 +105,17 @@ export async function runWebhook({ logLevel, logFormat, ...flags }: WebhookFlags
 function endpointOf(flag: string, text: string): Endpoint {
   const endpoint = parseEndpoint(text);
   if (endpoint !== undefined) return endpoint;
-  throw new CliError(EXIT.usage, [
-    `ringfence: ${flag} must be an IP address and a port, such as 127.0.0.1:9443 or [::]:9443`,
-  ]);
+  throw usageError(`${flag} must be an IP address and a port, such as 127.0.0.1:9443 or [::]:9443`);
 }
 
 function apiSettingsOf(server: string | undefined): ApiSettings {
   const settings = server === undefined ? settingsInPod(process.env) : { server };
   if (settings === undefined) {
     const how = 'run kubectl proxy, and add --api-server http://127.0.0.1:8001';
-    throw new CliError(EXIT.usage, [`ringfence: the API server's address is unknown outside a pod: ${how}`]);
+    throw usageError(`the API server's address is unknown outside a pod: ${how}`);
   }
   const issue = apiSchema.safeParse({ server: settings.server }).error?.issues[0];
-  if (issue !== undefined) throw new CliError(EXIT.usage, [`ringfence: --api-server ${issue.message}`]);
+  if (issue !== undefined) throw usageError(`--api-server ${issue.message}`);
   return settings;
 }
 
@@ -128,18 +125,10 @@ async function openCertificates(
   log: Log,
 ): Promise<CertificateSource> {
   if (certFile !== undefined && keyFile !== undefined) return openCertificateFiles(certFile, keyFile, log);
-  if (registration === undefined)
-    throw new CliError(EXIT.usage, ['ringfence: specify --registration, or both --cert-file and --key-file']);
+  if (registration === undefined) throw usageError('specify --registration, or both --cert-file and --key-file');
   const { POD_NAMESPACE: namespace, POD_NAME: pod } = process.env;
-  if (!namespace || !pod)
-    throw new CliError(EXIT.usage, ['ringfence: --registration needs the variables POD_NAMESPACE and POD_NAME']);
+  if (!namespace || !pod) throw usageError('--registration needs the variables POD_NAMESPACE and POD_NAME');
   return OwnCertificate.create({ identity: { registration, namespace, pod }, api, clock: SYSTEM_CLOCK, log });
-}
-
-function cannotStart(error: unknown): never {
-  if (!(error instanceof FileError || error instanceof AdminStartError)) throw error;
-  const code = error instanceof FileError ? EXIT.config : EXIT.failure;
-  throw new CliError(code, [`ringfence: cannot start: ${oneLine(error.message)}`], { cause: error });
 }
 
 /**

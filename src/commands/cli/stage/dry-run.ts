@@ -1,11 +1,12 @@
 /** `ringfence stage --dry-run`: reports what the command would do, and changes nothing. */
+
 import { EXIT } from '../../../base/process/exit.ts';
 import { groupBy } from '../../../base/process/group-by.ts';
 import { print, Refusal } from '../../../base/terminal/print.ts';
 import { count, toned } from '../../../base/terminal/text.ts';
 import type { Stage } from '../../../core/policy/stage.ts';
 import { type CheckStep, stagesOf } from './checked-step.ts';
-import { listReasons } from './reasons.ts';
+import { listReasons } from './objections.ts';
 
 /** Rejects with a CliError if the change to `stage` would be refused. */
 export async function dryRunStage(stage: Stage, check: CheckStep): Promise<number> {

@@ -1,12 +1,13 @@
 /** Finds the targets of `ringfence stage --fleet`: the members of a ring, and the gateways that fence them. */
 
-import { CliError, EXIT, oneLine } from '../../../base/process/exit.ts';
+import { oneLine } from '../../../base/process/exit.ts';
 import type { StepOrder } from '../../../control/adoption/manual-step.ts';
 import type { Adoption, AdoptionMember, BriefFence } from '../../../control/api/adoption.ts';
 import { evidenceOf, isComplete } from '../../../control/api/read.ts';
-import { NoFenceError, noSuchRing } from '../client/admin.ts';
+import { NoFenceError, noSuchRing, severalRings } from '../client/admin.ts';
 import { adoptionPath, askAdoption, informedFirst, invalidAdoption, memberNameOf } from '../client/adoption.ts';
-import { findRing, type GatewayAt, listGateways, type RingChoice, reportedGateways } from '../client/other-gateways.ts';
+import { findRing, type GatewayAt, listGateways, reportedGateways } from '../client/other-gateways.ts';
+import type { AdminFlags } from '../client/overview.ts';
 
 /**
  * The timeout for asking the API server for the list of gateways. It is short, because that list only supplements the
@@ -14,8 +15,7 @@ import { findRing, type GatewayAt, listGateways, type RingChoice, reportedGatewa
  */
 export const LIST_MS = 1_000;
 
-export interface FleetFlags extends RingChoice {
-  readonly fence?: string;
+export interface FleetFlags extends AdminFlags {
   readonly force?: boolean;
   readonly json?: boolean;
 }
@@ -90,25 +90,13 @@ export async function fleetOf(flags: FleetFlags): Promise<FleetRing> {
   const rings = fences.map(({ cluster }) => cluster);
   if (first === undefined && ring !== undefined) throw noSuchRing(ring, rings);
   if (first === undefined)
-    throw new NoFenceError([
-      oneLine(`ringfence: ${only === undefined ? 'this process has no fence yet' : `no fence named ${only}`}`),
-    ]);
-  if (meant.some((fence) => requestKeyOf(fence) !== requestKeyOf(first))) {
-    const names = [...new Set(rings)].join(', ');
-    throw new CliError(EXIT.failure, [
-      oneLine(`ringfence: this process has several rings; choose one with --ring: ${names}`),
-    ]);
-  }
-  const localMembers = new Set(fences.filter((fence) => requestKeyOf(fence) === requestKeyOf(first)).map(memberNameOf));
+    throw new NoFenceError(only === undefined ? 'this process has no fence yet' : `no fence named ${only}`);
+  const label = requestKeyOf(first);
+  if (meant.some((fence) => requestKeyOf(fence) !== label)) throw severalRings(rings);
+  const localMembers = new Set(fences.filter((fence) => requestKeyOf(fence) === label).map(memberNameOf));
   const source = { admin, fence: first.name, localMembers };
   const { adoption, ...listing } = await membersAt(flags, source);
-  return {
-    ...source,
-    ...listing,
-    label: requestKeyOf(first),
-    ring: first.cluster,
-    gateways: gatewaysOf(admin, adoption, first.cluster),
-  };
+  return { ...source, ...listing, label, ring: first.cluster, gateways: gatewaysOf(admin, adoption, first.cluster) };
 }
 
 function gatewaysOf(admin: string, adoption: Adoption, ring: string): FleetGateways | undefined {

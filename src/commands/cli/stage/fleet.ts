@@ -23,8 +23,7 @@ import {
   sayRound,
   stagesMeeting,
 } from './fleet-results.ts';
-import { effectsOfChange } from './objections.ts';
-import { listReasons } from './reasons.ts';
+import { effectsOfChange, listReasons } from './objections.ts';
 import { remark } from './remark.ts';
 import { withoutResolvedObjections } from './resolved-objections.ts';
 

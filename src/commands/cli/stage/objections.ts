@@ -1,13 +1,13 @@
 /** Formats the objections that fences raised against a stage change. */
 
-import { type Block, firstOf } from '../../../base/terminal/layout.ts';
+import { type Block, firstOf, paragraph } from '../../../base/terminal/layout.ts';
 import type { ObjectionCode } from '../../../control/adoption/readiness/readiness.ts';
 import type { StageObstacles } from '../../../control/api/stage-change.ts';
 import type { ShownObjection } from '../../../control/api/steps.ts';
 import { obstacleText } from '../client/obstacles.ts';
 import { type RemarkKind, remark } from './remark.ts';
 
-/** The output lists this many objections, and only counts the rest. */
+/** The output lists this many objections or reasons, and only counts the rest. */
 const LINES_MAX = 20;
 
 type Objections = Pick<StageObstacles, 'cuts' | 'unknown'>;
@@ -38,6 +38,10 @@ export function effectsOfChange(rows: readonly Objections[], outdated?: Objectio
     lines.set(key, lineOf(cuts ? 'cuts off' : doubt, objection));
   }
   return bounded([...lines.values()]);
+}
+
+export function listReasons(reasons: readonly string[]): readonly Block[] {
+  return bounded(reasons.map((reason) => paragraph('  ', reason, 4)));
 }
 
 /** The objections that are known to cut off a member come first. */

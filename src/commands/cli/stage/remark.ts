@@ -31,3 +31,8 @@ export function restartCauses(fences: readonly Restartable[]): readonly string[]
 export function restartWarnings(fences: readonly Restartable[]): readonly Block[] {
   return restartCauses(fences).map((text) => remark('warning', text));
 }
+
+/** What to do if the emergency command has failed. `plugin` is the start of a plugin command. */
+export function offAdvice(plugin = 'kubectl ringfence'): string {
+  return `To turn off all rings, whatever state the gateways are in, run: ${plugin} off`;
+}

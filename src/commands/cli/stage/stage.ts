@@ -1,6 +1,6 @@
 /** `ringfence stage NAME`: moves a running fence to another stage. */
 
-import { CliError, EXIT, oneLine } from '../../../base/process/exit.ts';
+import { CliError, commandError, EXIT, oneLine, usageError } from '../../../base/process/exit.ts';
 import type { Block } from '../../../base/terminal/layout.ts';
 import { print, Refusal } from '../../../base/terminal/print.ts';
 import { toned } from '../../../base/terminal/text.ts';
@@ -8,33 +8,26 @@ import { isComplete, readResponse } from '../../../control/api/read.ts';
 import { fenceChangeSchema, type StageObstacles, stageRefusalSchema } from '../../../control/api/stage-change.ts';
 import { STAGES, type Stage } from '../../../core/policy/stage.ts';
 import { parseDuration } from '../../../inputs/config/units.ts';
-import type { WriteToken } from '../../../report/admin/auth.ts';
 import type { AdminCall } from '../client/admin.ts';
-import { AdminRefusal, callAdmin, NoFenceError, noSuchFence, noSuchRing } from '../client/admin.ts';
+import { AdminRefusal, callAdmin, NoFenceError, noSuchFence, noSuchRing, severalRings } from '../client/admin.ts';
 import { askBriefAdoption, invalidAdoption } from '../client/adoption.ts';
 import { explainMissingFence } from '../client/off.ts';
 import { readFenceResults } from '../client/stage-results.ts';
 import { type CheckedStep, type CheckStep, isStarting } from './checked-step.ts';
 import { dryRunStage } from './dry-run.ts';
 import { checkFleet, openFleet, stepFleet } from './fleet.ts';
+import type { FleetFlags } from './fleet-members.ts';
 import { requestKeyOf } from './fleet-members.ts';
 import { effectsOfChange, reasonsForRefusal } from './objections.ts';
-import { offAdvice } from './reasons.ts';
-import { remark, restartWarnings } from './remark.ts';
+import { offAdvice, remark, restartWarnings } from './remark.ts';
 import { sayRing } from './ring.ts';
 import { waitForStage } from './wait.ts';
 
-export interface StageFlags {
-  readonly admin: string;
-  readonly force?: boolean;
+export interface StageFlags extends FleetFlags {
   readonly fleet?: boolean;
   readonly dryRun?: boolean;
-  readonly json?: boolean;
   /** How long to wait, such as "30m". */
   readonly wait?: string;
-  readonly fence?: string;
-  readonly ring?: string;
-  readonly token?: WriteToken;
 }
 
 /**
@@ -43,15 +36,9 @@ export interface StageFlags {
  */
 export async function setStage(name: string, flags: StageFlags): Promise<number> {
   const stage = STAGES.find((known) => known === name);
-  if (stage === undefined) {
-    throw new CliError(EXIT.usage, [
-      oneLine(`ringfence: no stage named ${name}; the stages are: ${STAGES.join(', ')}`),
-    ]);
-  }
+  if (stage === undefined) throw usageError(`no stage named ${name}; the stages are: ${STAGES.join(', ')}`);
   if (flags.json === true && (flags.fleet !== true || flags.wait !== undefined || flags.dryRun === true))
-    throw new CliError(EXIT.usage, [
-      'ringfence: --json needs --fleet, and cannot be combined with --wait or --dry-run',
-    ]);
+    throw usageError('--json needs --fleet, and cannot be combined with --wait or --dry-run');
   try {
     return await runStage(stage, flags);
   } catch (error) {
@@ -75,11 +62,10 @@ function addOffAdvice(error: unknown): never {
 }
 
 function waitMs({ wait = '', force, dryRun: isDryRun }: StageFlags): number {
-  const refuse = (why: string) => new CliError(EXIT.usage, [`ringfence: ${why}`]);
-  if (force === true) throw refuse('--wait makes only safe stage changes, so it cannot be combined with --force');
-  if (isDryRun === true) throw refuse('--wait cannot be combined with --dry-run');
+  if (force === true) throw usageError('--wait makes only safe stage changes, so it cannot be combined with --force');
+  if (isDryRun === true) throw usageError('--wait cannot be combined with --dry-run');
   const timeoutMs = parseDuration(wait);
-  if (timeoutMs === undefined) throw refuse('--wait takes a duration such as --wait=30s or --wait=20m');
+  if (timeoutMs === undefined) throw usageError('--wait takes a duration such as --wait=30s or --wait=20m');
   return timeoutMs;
 }
 
@@ -120,7 +106,7 @@ async function stepHere(stage: Stage, flags: StageFlags): Promise<number> {
 }
 
 function invalidResponse(): CliError {
-  return new CliError(EXIT.failure, ['ringfence: the response to /api/v1/stage did not come from a fence']);
+  return commandError('the response to /api/v1/stage did not come from a fence');
 }
 
 /** The timeout of a stage request. It is long because each fence of the ring first queries all the others. */
@@ -133,22 +119,16 @@ const RING_TIME_MS = 30_000;
 async function ringKeyAt({ admin, token, ring, fence }: StageFlags): Promise<string> {
   const { fences } = await askBriefAdoption({ admin, token });
   if (!isComplete(fences)) throw invalidAdoption();
+  const names = fences.map(({ name }) => name);
   const rings = fences.map(({ cluster }) => cluster);
   const [found, ...others] = fences.filter(({ cluster, name }) =>
     ring === undefined ? fence === undefined || name === fence : cluster === ring,
   );
   if (found === undefined && ring !== undefined) throw noSuchRing(ring, rings);
-  if (found === undefined && fence !== undefined)
-    throw noSuchFence(
-      fence,
-      fences.map(({ name }) => name),
-    );
-  if (found === undefined) throw new NoFenceError(['ringfence: this process has no fence yet']);
+  if (found === undefined && fence !== undefined) throw noSuchFence(fence, names);
+  if (found === undefined) throw new NoFenceError('this process has no fence yet');
   if (others.every(({ cluster }) => cluster === found.cluster)) return requestKeyOf(found);
-  const names = [...new Set(rings)].join(', ');
-  throw new CliError(EXIT.failure, [
-    oneLine(`ringfence: this process has several rings; choose one with --ring: ${names}`),
-  ]);
+  throw severalRings(rings);
 }
 
 async function ask(call: AdminCall): Promise<unknown> {

@@ -1,6 +1,7 @@
 /** `ringfence stage --wait`: changes the stage one step at a time, taking each step as soon as it is safe. */
+
 import { setTimeout as sleep } from 'node:timers/promises';
-import { CliError, EXIT } from '../../../base/process/exit.ts';
+import { type CliError, commandError, EXIT } from '../../../base/process/exit.ts';
 import { paragraph } from '../../../base/terminal/layout.ts';
 import { print, Refusal } from '../../../base/terminal/print.ts';
 import { toned } from '../../../base/terminal/text.ts';
@@ -156,7 +157,7 @@ function positionOf(checked: CheckedStep): Position | undefined {
 }
 
 function stopped(why: string): CliError {
-  return new CliError(EXIT.failure, [`ringfence: stopped waiting, because ${why}`]);
+  return commandError(`stopped waiting, because ${why}`);
 }
 
 /** Masks counts and durations, but keeps the numbers inside names and addresses. */

@@ -9,10 +9,12 @@ import { withReminder } from '../../../base/terminal/print.ts';
 import { styleOf } from '../../../base/terminal/style.ts';
 import { type Text, type Tone, toned } from '../../../base/terminal/text.ts';
 import type { AdoptionStep } from '../../../control/api/adoption.ts';
+import type { Overview } from '../../../control/api/overview.ts';
 import type { AdoptionStatus } from '../../../control/api/status.ts';
 import { isAliveOrSuspect } from '../../../core/gossip/members.ts';
 import { formatEndpoint } from '../../../core/protocol/address.ts';
 import type { RingOverview, Verdict } from '../../../report/admin/overview/model.ts';
+import { gatewayProblems } from '../client/findings.ts';
 import { obstacleText } from '../client/obstacles.ts';
 import { aliveMembersText, headOf, sentenceOf } from '../client/overview.ts';
 
@@ -60,16 +62,12 @@ export function belongingLines(ring: RingOverview | undefined, said: Verdict | u
   ];
 }
 
-export function readinessTone(readiness: string): Tone {
-  return readiness === 'safe' ? 'good' : readiness === 'unsafe' ? 'bad' : 'warn';
+export function gatewayProblemLines({ gateway }: Overview, ring?: string): Block[] {
+  return gatewayProblems(gateway, ring).map((text) => paragraph('', [toned('bad', 'PROBLEM'), `: ${text}`], 2));
 }
 
-/**
- * Some stage changes are not safe yet, but only need more time. For such a change, this returns the end of the message,
- * such as " yet (wait about 9 min)". `wait` is the text inside the parentheses.
- */
-export function waitSuffix(wait: string | undefined): string {
-  return wait === undefined ? '' : ` yet (${wait})`;
+export function readinessTone(readiness: string): Tone {
+  return readiness === 'safe' ? 'good' : readiness === 'unsafe' ? 'bad' : 'warn';
 }
 
 /**

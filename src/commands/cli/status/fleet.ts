@@ -3,7 +3,7 @@
  * also queries the ring's other fences or gateways.
  */
 
-import { CliError, EXIT, oneLine } from '../../../base/process/exit.ts';
+import { commandError, EXIT, oneLine } from '../../../base/process/exit.ts';
 import { groups } from '../../../base/process/group-by.ts';
 import { type Block, firstOf, paragraph } from '../../../base/terminal/layout.ts';
 import { count, toned } from '../../../base/terminal/text.ts';
@@ -48,13 +48,10 @@ export async function printFleet(flags: StatusFlags): Promise<number> {
     return printRings(flags, { admin, fences: brief.fences }, brief.node, local);
   const adoption = await askAdoption({ admin, token, path: withRecheck(adoptionPath(only)) });
   const all = adoption.fences.filter(({ name }) => only === undefined || name === only);
-  if (all.length === 0) throw new CliError(EXIT.failure, [oneLine(`ringfence: no fence named ${only}`)]);
+  if (all.length === 0) throw commandError(`no fence named ${only}`);
   const fences = all.filter(({ cluster }) => ring === undefined || cluster === ring);
-  if (ring !== undefined && fences.length === 0)
-    throw noSuchRing(
-      ring,
-      all.map(({ cluster }) => cluster),
-    );
+  const rings = all.map(({ cluster }) => cluster);
+  if (ring !== undefined && fences.length === 0) throw noSuchRing(ring, rings);
   // At a gateway, the leader has already combined the signals.
   const { combined: overview, missing } =
     adoption.node !== undefined ? { combined: local, missing: [] } : await overviewOfFleet(local, fences, admin);

@@ -38,12 +38,8 @@ export function gatewayParts(
   const chosen = gateway.rings
     .filter(({ name }) => ring === undefined || name === ring)
     .sort((a, b) => b.mergeAlarms.total - a.mergeAlarms.total);
-  if (ring !== undefined && chosen.length === 0) {
-    throw noSuchRing(
-      ring,
-      gateway.rings.map(({ name }) => name),
-    );
-  }
+  const names = gateway.rings.map(({ name }) => name);
+  if (ring !== undefined && chosen.length === 0) throw noSuchRing(ring, names);
   const away = gateway.away?.note ?? undefined;
   return [
     [

@@ -21,7 +21,7 @@ import { obstacleText } from '../client/obstacles.ts';
 import { remedyStepLines, sentenceOf } from '../client/overview.ts';
 import { signalFields, signalsOf } from '../client/signals.ts';
 import { answerText } from './fence.ts';
-import { isSaid, readinessTone, waitSuffix } from './findings.ts';
+import { isSaid, readinessTone } from './findings.ts';
 
 const NAME_WIDTH = 9;
 /**
@@ -201,7 +201,7 @@ function stepText({ to, wait }: NextStep, readiness: string, isTroubled: boolean
   if (readiness === 'safe' && isTroubled)
     return `Check the findings above. Advancing to ${to} would not cut off any of your members.`;
   const what = readiness === 'unknown' ? 'not known to be safe' : READINESS[readiness];
-  return toned(readinessTone(readiness), `${to} is ${what}${waitSuffix(wait)}.`);
+  return toned(readinessTone(readiness), `${to} is ${what}${wait === undefined ? '' : ` yet (${wait})`}.`);
 }
 
 function obstacleLines({ against }: NextStep, flags: string): Block[] {

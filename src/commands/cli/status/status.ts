@@ -1,26 +1,25 @@
 /** `ringfence status`: queries a running process for its fences, and prints a summary, full details, or JSON. */
 
-import { CliError, EXIT } from '../../../base/process/exit.ts';
+import { commandError, EXIT } from '../../../base/process/exit.ts';
 import { groupBy } from '../../../base/process/group-by.ts';
-import { type Block, paragraph } from '../../../base/terminal/layout.ts';
+import type { Block } from '../../../base/terminal/layout.ts';
 import { count, type Text, toned } from '../../../base/terminal/text.ts';
 import type { AdoptionStep } from '../../../control/api/adoption.ts';
 import { readResponse } from '../../../control/api/read.ts';
 import type { FenceStatus, Status } from '../../../control/api/status.ts';
 import { statusResponseSchema } from '../../../control/api/status.ts';
 import { shellWord } from '../../../core/protocol/codec/text.ts';
-import type { WriteToken } from '../../../report/admin/auth.ts';
 import type { Overview, RingOverview } from '../../../report/admin/overview/model.ts';
 import { callAdmin, noSuchFence, noSuchRing, withRecheck } from '../client/admin.ts';
 import { clusterLines, clusterRows, remoteRingLines, remoteRings, remoteSignalParts } from '../client/cluster.ts';
-import { gatewayProblems } from '../client/findings.ts';
 import { handoverLines } from '../client/handover.ts';
 import { isOffOrRetired } from '../client/off.ts';
+import type { AdminFlags } from '../client/overview.ts';
 import { askOverview, chosenRings, chosenVerdict } from '../client/overview.ts';
 import { signalFields } from '../client/signals.ts';
 import { exitCodeOf } from './exit-code.ts';
 import { fenceLines } from './fence.ts';
-import { printReport } from './findings.ts';
+import { gatewayProblemLines, printReport } from './findings.ts';
 import { gatewayParts, nodeHeading, podParts } from './gateway.ts';
 import { printJson } from './json.ts';
 import { printOff } from './off.ts';
@@ -31,22 +30,18 @@ import { awayLines, summaryParts } from './summary.ts';
 const MEMBERS_MAX = 6;
 const POD_LINES = { max: 3, flag: '--verbose' };
 
-export interface StatusFlags {
-  readonly admin: string;
+export interface StatusFlags extends AdminFlags {
   readonly json?: boolean;
   readonly verbose?: boolean;
   readonly exitCode?: boolean;
   readonly fleet?: boolean;
-  readonly fence?: string;
-  readonly ring?: string;
-  readonly token?: WriteToken;
 }
 
 /** Resolves with the exit code. Rejects with a CliError if a request fails, or if `--fence` matches no fence. */
 export async function printStatus(flags: StatusFlags): Promise<number> {
   const body = await callAdmin({ admin: flags.admin, path: withRecheck('/api/v1/status'), token: flags.token });
   const status = readResponse(statusResponseSchema, body);
-  if (status === undefined) throw new CliError(EXIT.failure, ["ringfence: the response is not a fence's status"]);
+  if (status === undefined) throw commandError("the response is not a fence's status");
   const overview = await askOverview({ admin: flags.admin, token: flags.token });
   if (isOffOrRetired(overview)) printOff(status, overview, flags);
   else await printRings(status, overview, flags);
@@ -112,9 +107,7 @@ export function summaryOf(status: Status, overview: Overview, flags: StatusFlags
     ...remoteSignalParts(overview, flags, verdict?.text ?? ''),
     [
       ...(node === undefined ? [] : [nodeHeading(node, flags.ring)]),
-      ...gatewayProblems(overview.gateway, flags.ring).map((text) =>
-        paragraph('', [toned('bad', 'PROBLEM'), `: ${text}`], 2),
-      ),
+      ...gatewayProblemLines(overview, flags.ring),
       ...awayLines(overview.away, Date.now()),
     ],
     ...(node === undefined ? [] : podParts(node, flags.ring, POD_LINES)),
@@ -159,19 +152,11 @@ function urgencyOf({ ring, ready }: FenceStatus): number {
  */
 function pickFences(fences: readonly FenceStatus[], { fence, ring }: StatusFlags): readonly FenceStatus[] {
   const named = fences.filter(({ name }) => fence === undefined || name === fence);
-  if (fence !== undefined && named.length === 0) {
-    throw noSuchFence(
-      fence,
-      fences.map(({ name }) => name),
-    );
-  }
+  const names = fences.map(({ name }) => name);
+  if (fence !== undefined && named.length === 0) throw noSuchFence(fence, names);
   const ours = named.filter(({ cluster }) => ring === undefined || cluster === ring);
-  if (ring !== undefined && ours.length === 0) {
-    throw noSuchRing(
-      ring,
-      fences.map(({ cluster }) => cluster),
-    );
-  }
+  const rings = fences.map(({ cluster }) => cluster);
+  if (ring !== undefined && ours.length === 0) throw noSuchRing(ring, rings);
   return ours;
 }
 

@@ -5,25 +5,20 @@
 
 import { EXIT } from '../../../base/process/exit.ts';
 import { styleOf } from '../../../base/terminal/style.ts';
-import type { WriteToken } from '../../../report/admin/auth.ts';
 import type { Overview } from '../../../report/admin/overview/model.ts';
 import { noSuchFence, noSuchRing } from '../client/admin.ts';
 import { followEvents, type Update } from '../client/events.ts';
 import { isOffOrRetired } from '../client/off.ts';
+import type { AdminFlags } from '../client/overview.ts';
 import { type Choice, chosenRings } from '../client/overview.ts';
 import { printChanges } from './changes.ts';
 import { showLive } from './live.ts';
-
-export interface WatchFlags extends Choice {
-  readonly admin: string;
-  readonly token?: WriteToken;
-}
 
 /**
  * Runs until the user presses q, a signal arrives, or the program that reads the output closes the pipe. Rejects with a
  * CliError if no fence answers at the start, or if the chosen fence or ring does not exist.
  */
-export async function watch(flags: WatchFlags): Promise<number> {
+export async function watch(flags: AdminFlags): Promise<number> {
   const ending = new AbortController();
   const quit = () => ending.abort();
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT']) process.on(signal, quit);
