@@ -59,12 +59,10 @@ export function sleep(clock: Clock, delayMs: number): Promise<void> {
 
 /** Resolves to the result of `work`, or to undefined if it takes longer than `delayMs`. */
 export async function within<T>(clock: Clock, delayMs: number, work: Promise<T>): Promise<T | undefined> {
-  let cancel = (): void => {};
-  const late = new Promise<undefined>((resolve) => {
-    cancel = clock.after(delayMs, () => resolve(undefined));
-  });
+  const late = Promise.withResolvers<undefined>();
+  const cancel = clock.after(delayMs, () => late.resolve(undefined));
   try {
-    return await Promise.race([work, late]);
+    return await Promise.race([work, late.promise]);
   } finally {
     cancel();
   }

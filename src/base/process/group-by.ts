@@ -19,3 +19,18 @@ export function groupBy<Row>(
 export function groups<Row>(rows: Iterable<Row>, keyOf: (row: Row) => string): (readonly [Row, ...Row[]])[] {
   return [...groupBy(rows, keyOf).values()];
 }
+
+/** Groups the rows that are linked, directly or through other rows. The groups are ordered by their first row. */
+export function linkedGroups<Row>(rows: Iterable<Row>, areLinked: (a: Row, b: Row) => boolean): [Row, ...Row[]][] {
+  const left = new Set(rows);
+  const all: [Row, ...Row[]][] = [];
+  for (const first of left) {
+    left.delete(first);
+    const group: [Row, ...Row[]] = [first];
+    for (const row of group) {
+      for (const other of left) if (areLinked(row, other) && left.delete(other)) group.push(other);
+    }
+    all.push(group);
+  }
+  return all;
+}

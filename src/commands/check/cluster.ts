@@ -1,6 +1,7 @@
 /** The data that the check has read from a cluster, indexed for the modules that evaluate it. No I/O. */
 
 import { groupBy } from '../../base/process/group-by.ts';
+import { memoize } from '../../base/process/memoize.ts';
 import type { Stage } from '../../core/policy/stage.ts';
 import { formatEndpoint } from '../../core/protocol/address.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
@@ -79,14 +80,13 @@ export function indexCluster(facts: CheckFacts): CheckedCluster {
 function readersOf({ rings, readings }: CheckFacts): readonly Reader[] {
   const byText = (members: readonly ListedMember[]) => new Map(members.map((member) => [memberText(member), member]));
   // Pods that list the same members share one list.
-  const indexed = new Map<readonly ListedMember[], Reader['members']>();
+  const sharedByText = memoize(byText);
   const readers: Reader[] = [];
   for (const ring of rings) {
     for (const { pod, port } of podPortsOf(ring)) {
       const reading = readings.get(peerKey({ pod, port }));
       if (reading?.kind !== 'read') continue;
-      const members = indexed.get(reading.members) ?? byText(reading.members);
-      indexed.set(reading.members, members);
+      const members = sharedByText(reading.members);
       const { app, settings } = reading;
       readers.push({ pod, port, ring, app, members, selves: byText(reading.selves), settings });
     }

@@ -5,6 +5,7 @@
 import { type Clock, sleep } from '../../base/process/clock.ts';
 import { LEADER_LEASE_MS, PROBLEM_ANNOTATION, RENEW_MS } from '../../inputs/kubernetes/election.ts';
 import { fieldsOf, textOf, textsOf } from '../../inputs/kubernetes/fields.ts';
+import type { InstallationName } from '../../inputs/kubernetes/off-switch.ts';
 import { utcText } from '../../report/findings/words.ts';
 
 /** A change of leader can leave the Lease unchanged for longer than its duration. Gateways allow the same time. */
@@ -21,14 +22,8 @@ export type LeaseState =
 /** The Lease as the API server returns it, or the reason why it was not returned. */
 export type LeaseResponse = { readonly lease: unknown } | 'missing' | 'forbidden' | { readonly error: string };
 
-export interface LeaseName {
-  readonly namespace: string;
-  /** The Lease is named after the Helm release. */
-  readonly release: string;
-}
-
 export async function readLeaseState(
-  { namespace, release }: LeaseName,
+  { namespace, release }: InstallationName,
   get: () => Promise<LeaseResponse>,
   clock: Clock,
 ): Promise<LeaseState> {

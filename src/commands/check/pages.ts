@@ -19,12 +19,11 @@ import { INSTANCE_STATES, RING_CODEC } from '../../core/protocol/dskit-ring.ts';
 import { RING_ENTRIES_MAX } from '../../core/protocol/limits.ts';
 import { fieldsOf, listOf, textOf } from '../../inputs/kubernetes/fields.ts';
 import { readAddress } from '../../inputs/kubernetes/pod.ts';
+import type { Endpoint } from '../../proxy/contract.ts';
 
 /** A member that another member lists as alive. */
-export interface ListedMember {
+export interface ListedMember extends Endpoint {
   readonly name: string;
-  readonly address: string;
-  readonly port: number;
 }
 
 /** An instance of a hash ring, with the endpoint that it has registered. */
@@ -171,10 +170,9 @@ export function readCortexAlertmanagerMembers(text: string): MemberList | 'off' 
   const ownName = field('Name');
   const port = Number(field('Port'));
   if (ownName === undefined || !Number.isInteger(port)) return undefined;
-  const rows = Array.from(text.matchAll(/<tr><td>([^<]*)<\/td><td>([^<]*)<\/td><\/tr>/g), ([, name, host]) => ({
-    name,
-    host,
-  }));
+  const rows = [...text.matchAll(/<tr><td>(?<name>[^<]*)<\/td><td>(?<host>[^<]*)<\/td><\/tr>/g)].map(
+    (row) => row.groups,
+  );
   const members = readList(rows, ({ name, host }) => [name, host, port]);
   return members && { members, ownName };
 }

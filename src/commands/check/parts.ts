@@ -1,6 +1,6 @@
 /** Finds the separate groups of pods that a ring has split into. No I/O. */
 
-import { groupBy } from '../../base/process/group-by.ts';
+import { groupBy, linkedGroups } from '../../base/process/group-by.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { qualifiedName } from '../../modes/gateway/members/survey.ts';
 import type { Reader } from './cluster.ts';
@@ -23,16 +23,7 @@ export function partsOf(readers: readonly Reader[]): readonly (readonly string[]
   const byName = groupBy(readers, ({ pod }) => pod.name);
   const uniqueName = ({ pod }: Reader): string =>
     byName.get(pod.name)?.some((other) => other.pod.uid !== pod.uid) ? qualifiedName(pod) : pod.name;
-  const left = new Set(readers);
-  const parts: string[][] = [];
-  for (const first of left) {
-    left.delete(first);
-    const part = [first];
-    for (const one of part) {
-      for (const other of left) if (areConnected(one, other) && left.delete(other)) part.push(other);
-    }
-    parts.push([...new Set(part.map(uniqueName))].sort());
-  }
+  const parts = linkedGroups(readers, areConnected).map((part) => [...new Set(part.map(uniqueName))].sort());
   return parts.sort((a, b) => b.length - a.length);
 }
 

@@ -149,8 +149,7 @@ class TunnelPool {
   }
 
   async open(pod: Pod, port: number, deadline: AbortSignal): Promise<Tunnel> {
-    const history = this.#namespaces.get(pod.namespace) ?? { hasStarted: false, failures: [] };
-    this.#namespaces.set(pod.namespace, history);
+    const history = this.#namespaces.getOrInsert(pod.namespace, { hasStarted: false, failures: [] });
     await this.#acquire();
     try {
       deadline.throwIfAborted();

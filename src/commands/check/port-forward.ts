@@ -4,6 +4,7 @@ import { once } from 'node:events';
 import { get as httpGet, type IncomingMessage } from 'node:http';
 import { get as httpsGet } from 'node:https';
 import type { Clock } from '../../base/process/clock.ts';
+import { readUpTo } from '../../base/process/files.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import type { PageLimits } from '../../inputs/kubernetes/api.ts';
 import { ApiError } from '../../inputs/kubernetes/api-error.ts';
@@ -128,14 +129,8 @@ interface PageRequest {
 }
 
 async function fetchPage({ localPort, path, isTls, maxBytes, signal }: PageRequest): Promise<string> {
-  const options = {
-    host: LOOPBACK,
-    port: localPort,
-    path,
-    signal,
-    agent: false,
-    headers: { accept: 'application/json' },
-  };
+  const headers = { accept: 'application/json' };
+  const options = { host: LOOPBACK, port: localPort, path, signal, agent: false, headers };
   // Skip certificate verification, as the API server's proxy also does for pods. The request carries no credentials.
   const request = isTls ? httpsGet({ ...options, rejectUnauthorized: false }) : httpGet(options);
   // Ignore errors on the request. An error that occurs after the headers also aborts the response body, and the code
@@ -144,16 +139,11 @@ async function fetchPage({ localPort, path, isTls, maxBytes, signal }: PageReque
   try {
     const [response] = (await once(request, 'response')) as [IncomingMessage];
     // Read the body even for an error status, because kubectl may terminate the port-forward if a connection is reset.
-    const chunks: Buffer[] = [];
-    let size = 0;
-    for await (const chunk of response as AsyncIterable<Buffer>) {
-      size += chunk.length;
-      if (size > maxBytes) throw new ApiError('the page is too large', { exceededBytes: maxBytes });
-      chunks.push(chunk);
-    }
+    const body = await readUpTo(response, maxBytes);
+    if (body === undefined) throw new ApiError('the page is too large', { exceededBytes: maxBytes });
     const { statusCode: status = 0 } = response;
     if (status !== 200) throw new ApiError(`the app returned HTTP ${status}`, { status });
-    return Buffer.concat(chunks).toString('utf8');
+    return body.toString();
   } catch (cause) {
     throw cause instanceof ApiError ? cause : new ApiError('the app did not respond', { cause });
   } finally {

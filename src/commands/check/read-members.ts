@@ -110,8 +110,6 @@ export class MemberReader {
 
   #shared(members: readonly ListedMember[]): readonly ListedMember[] {
     const key = createHash('sha256').update(JSON.stringify(members)).digest('base64');
-    const list = this.#lists.get(key) ?? members;
-    this.#lists.set(key, list);
-    return list;
+    return this.#lists.getOrInsert(key, members);
   }
 }

@@ -3,14 +3,15 @@ import type { Clock } from '../../base/process/clock.ts';
 import { groups } from '../../base/process/group-by.ts';
 import type { PageReader } from '../../inputs/kubernetes/api.ts';
 import { ApiError } from '../../inputs/kubernetes/api-error.ts';
+import type { InstallationName } from '../../inputs/kubernetes/off-switch.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { RELEASE_LABEL } from '../../modes/gateway/members/known-apps.ts';
 import type { RingStatus } from '../../modes/leader/status/status.ts';
-import { type LeaseName, type LeaseResponse, type LeaseState, readLeaseState } from './leader-lease.ts';
+import { type LeaseResponse, type LeaseState, readLeaseState } from './leader-lease.ts';
 
 const LEASE_LIMITS = { maxMs: 10_000, maxBytes: 1024 * 1024 } as const;
 
-export type InstalledLease = LeaseName & LeaseState;
+export type InstalledLease = InstallationName & LeaseState;
 
 export interface StatusAges {
   /** The statuses that are current, or whose age is unknown. */
@@ -34,7 +35,7 @@ export function readLeases(api: PageReader, gateways: readonly Pod[], clock: Clo
   );
 }
 
-async function getLease(api: PageReader, { namespace, release }: LeaseName): Promise<LeaseResponse> {
+async function getLease(api: PageReader, { namespace, release }: InstallationName): Promise<LeaseResponse> {
   const path = `/apis/coordination.k8s.io/v1/namespaces/${encodeURIComponent(namespace)}/leases/${encodeURIComponent(release)}`;
   try {
     return { lease: JSON.parse(await api.page(path, LEASE_LIMITS)) };

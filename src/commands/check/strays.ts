@@ -3,7 +3,7 @@
  * lists, it groups them into rings and checks those rings too. It only lists the other strays. No I/O.
  */
 
-import { groupBy, groups } from '../../base/process/group-by.ts';
+import { groupBy, groups, linkedGroups } from '../../base/process/group-by.ts';
 import { originalLabels } from '../../inputs/kubernetes/copies.ts';
 import { suspectedGossipPort } from '../../inputs/kubernetes/gossip-ports.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
@@ -92,12 +92,8 @@ export function findStrays({ survey, watched, searched }: StrayFacts): readonly 
   for (const known of searched.filter(({ pod }) => !pod.leaving)) {
     const { pod } = known;
     const isExempt = knownAppOf(pod)?.mayNotGossip === true || (hasOptedOut(known) && !hasSidecar(pod));
-    add(
-      pod,
-      'unselected',
-      'is not selected: add its labels to gateway.selector, and its gossip port to gateway.ports',
-      isExempt,
-    );
+    const why = 'is not selected: add its labels to gateway.selector, and its gossip port to gateway.ports';
+    add(pod, 'unselected', why, isExempt);
   }
   return groups(strays, (one) => `${ringNameOf(one)} ${one.isExempt} ${one.why}`).map((peers) => {
     const [{ kind, why, isExempt }] = peers;
@@ -155,20 +151,7 @@ const isFoundByPort = ({ kind }: StrayApp): boolean => kind === 'unselected' || 
  * together count as one ring, unless they belong to different Helm releases.
  */
 function joinApps(apps: readonly StrayApp[], readings: Readings): readonly (readonly [StrayApp, ...StrayApp[]])[] {
-  const left = new Set(apps);
-  const rings: [StrayApp, ...StrayApp[]][] = [];
-  for (const first of left) {
-    left.delete(first);
-    const ring: [StrayApp, ...StrayApp[]] = [first];
-    for (const one of ring) {
-      for (const other of left) {
-        const isSame = one.name === other.name || mayBeOneRing(one.peers, other.peers, readings);
-        if (isSame && left.delete(other)) ring.push(other);
-      }
-    }
-    rings.push(ring);
-  }
-  return rings;
+  return linkedGroups(apps, (a, b) => a.name === b.name || mayBeOneRing(a.peers, b.peers, readings));
 }
 
 function mayBeOneRing(strays: StrayApp['peers'], others: readonly Peer[], readings: Readings): boolean {

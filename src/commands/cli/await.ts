@@ -2,7 +2,6 @@
  * `ringfence await`: exits once the fences are forwarding. memberlist joins only once, at startup, so the app must not
  * start before then. When run as a postStart hook, this command delays the pod's later containers.
  */
-
 import { setTimeout as sleep } from 'node:timers/promises';
 import { commandError, EXIT, usageError } from '../../base/process/exit.ts';
 import { keepHeapSmall } from '../../base/process/heap.ts';

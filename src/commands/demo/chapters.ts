@@ -4,32 +4,31 @@
  */
 import type { Story } from '../../report/admin/overview/model.ts';
 
-export interface Chapters {
-  /**
-   * Adds a chapter. A chapter with a command asks the user to run that command. Such a chapter is removed when the next
-   * one is added.
-   */
-  add(text: string, command?: string): void;
-  /** Adds the final chapter. */
-  end(text: string, command?: string): void;
-  setRepairs(repairs: NonNullable<Story['repairs']>): void;
-  story(): Story;
-}
+export class Chapters {
+  story: Story;
 
-export function createChapters(program: string): Chapters {
-  const title = 'Demo: two simulated Tempo clusters and a reused IP address';
-  let story: Story = { title, steps: [], ended: false, program };
-  const add = (text: string, ended: boolean, command?: string) => {
+  constructor(program: string) {
+    this.story = {
+      title: 'Demo: two simulated Tempo clusters and a reused IP address',
+      steps: [],
+      ended: false,
+      program,
+    };
+  }
+
+  /** A chapter with a command asks the user to run it, and is removed when the next chapter is added. */
+  add(text: string, command?: string): void {
     const step = { at: new Date().toISOString(), text, ...(command === undefined ? {} : { command }) };
-    const kept = story.steps.filter((earlier) => earlier.command === undefined);
-    story = { ...story, steps: [...kept, step], ended };
-  };
-  return {
-    add: (text, command) => add(text, false, command),
-    end: (text, command) => add(text, true, command),
-    setRepairs(repairs) {
-      story = { ...story, repairs };
-    },
-    story: () => story,
-  };
+    const kept = this.story.steps.filter((earlier) => earlier.command === undefined);
+    this.story = { ...this.story, steps: [...kept, step], ended: false };
+  }
+
+  end(text: string, command?: string): void {
+    this.add(text, command);
+    this.story = { ...this.story, ended: true };
+  }
+
+  setRepairs(repairs: NonNullable<Story['repairs']>): void {
+    this.story = { ...this.story, repairs };
+  }
 }

@@ -1,12 +1,13 @@
 /** `ringfence demo`: runs a scripted scenario with two small clusters on loopback, with or without fences. */
 
+import { once } from 'node:events';
 import { CliError, EXIT, oneLine } from '../../base/process/exit.ts';
 import type { Terminal } from '../../base/terminal/style.ts';
 import { parseAddress } from '../../core/protocol/address.ts';
 import { StartError } from '../../proxy/contract.ts';
 import { AdminStartError } from '../../report/admin/server.ts';
 import { openBrowser } from './browser.ts';
-import { createChapters } from './chapters.ts';
+import { Chapters } from './chapters.ts';
 import { openDemoFences } from './fences.ts';
 import { createNarrator } from './narrator.ts';
 import { type DemoPlacement, demoCommandLine, demoProgram, enforceCommandLine, expectFree } from './place.ts';
@@ -81,7 +82,7 @@ export async function demo(options: DemoOptions): Promise<number> {
   try {
     await expectFree(options);
     const specs = podSpecs(net, gossipPort);
-    const setting = { narrator, chapters: createChapters(demoProgram()), signal: ending.signal, speed };
+    const setting = { narrator, chapters: new Chapters(demoProgram()), signal: ending.signal, speed };
     return await (fenced ? playWithFences(specs, options, setting) : playWithoutFences(specs, setting));
   } catch (error) {
     if (ending.signal.aborted) return EXIT.ok;
@@ -97,7 +98,7 @@ async function playWithFences(
   setting: Omit<Play, 'pods'>,
 ): Promise<number> {
   const { narrator, chapters, signal } = setting;
-  const fences = await openDemoFences(specs, options.adminPort, narrator, chapters.story);
+  const fences = await openDemoFences(specs, options.adminPort, narrator, () => chapters.story);
   const pods = createPods(specs, fences.connect);
   const enforceCommand = (ring: string) => enforceCommandLine(fences.url, ring);
   chapters.setRepairs(Object.fromEntries(specs.map(({ cluster }) => [cluster, enforceCommand(cluster)])));
@@ -115,7 +116,7 @@ async function playWithFences(
         ? playMerge(play, fences, enforceCommand)
         : playFenced(play, fences, `${demoCommandLine()} --merge`),
     );
-    return await Promise.race([story, aborted(signal)]);
+    return await Promise.race([story, rejectOnAbort(signal)]);
   } finally {
     await pods.leaveAll(LEAVE_TIMEOUT_MS);
     const { packets, streams } = fences.rejected();
@@ -135,7 +136,7 @@ async function playWithoutFences(specs: readonly PodSpec[], setting: Omit<Play, 
   try {
     narrator.print('Two simulated Tempo clusters, without fences.\n');
     const play = { pods, ...setting };
-    const merged = await Promise.race([playOpening(play).then(() => playBare(play)), aborted(signal)]);
+    const merged = await Promise.race([playOpening(play).then(() => playBare(play)), rejectOnAbort(signal)]);
     narrator.print(
       merged
         ? `\nThe two rings have merged. With real Tempo, one cluster's traces would now end up in the other's storage. Run \`${demoCommandLine()}\` to see how fences prevent this.`
@@ -148,12 +149,9 @@ async function playWithoutFences(specs: readonly PodSpec[], setting: Omit<Play, 
 }
 
 /** Rejects when `signal` is aborted, so that a hanging connection attempt does not delay the exit. */
-function aborted(signal: AbortSignal): Promise<never> {
-  return new Promise((_, reject) => {
-    const end = () => reject(signal.reason as Error);
-    if (signal.aborted) end();
-    else signal.addEventListener('abort', end, { once: true });
-  });
+async function rejectOnAbort(signal: AbortSignal): Promise<never> {
+  if (!signal.aborted) await once(signal, 'abort');
+  throw signal.reason;
 }
 
 /**

@@ -1,6 +1,7 @@
 /** The fences of the demo, one for each pod, and their admin API. */
 
 import { once } from 'node:events';
+import type { AddressInfo } from 'node:net';
 import { connect, createServer, Socket } from 'node:net';
 import { SYSTEM_CLOCK } from '../../base/process/clock.ts';
 import { createEngines } from '../../control/fence/engines.ts';
@@ -239,8 +240,7 @@ async function openGate(address: string, forward: (socket: Socket, to: Endpoint)
   server.maxConnections = STREAMS_MAX;
   server.listen(0, address);
   await once(server, 'listening');
-  const bound = server.address();
-  const gatePort = typeof bound === 'object' && bound !== null ? bound.port : 0;
+  const gatePort = (server.address() as AddressInfo).port;
   return {
     dial(to) {
       if (stopped) return new Socket().destroy(new Error('the member has stopped'));

@@ -65,7 +65,7 @@ export class EmbeddedMember implements ExchangeHost {
   readonly #transport: DemoTransport;
   readonly #onFailure: (failure: PeerFailure) => void;
   readonly #broadcasts = createBroadcasts(() => this.table.size);
-  readonly #acks = createAcks();
+  readonly #acks = new Acks();
   readonly #timers: readonly NodeJS.Timeout[];
   /** Members that are still to be probed in this round. */
   #round: DemoMemberEntry[] = [];
@@ -93,10 +93,6 @@ export class EmbeddedMember implements ExchangeHost {
     ];
   }
 
-  /**
-   * Returns all known members, including this member and dead members. The objects belong to the member table, so do
-   * not modify them.
-   */
   members(): readonly DemoMemberEntry[] {
     return this.table.all();
   }
@@ -295,43 +291,36 @@ function pickRandom(
 }
 
 /** Pings that wait for their ack, by sequence number (state.go `setProbeChannels`, `invokeAckHandler`). */
-interface Acks {
-  next(): number;
-  /**
-   * Resolves with whether the ack for `seq` arrived within `timeoutMs`. Resolves with false immediately if too many
-   * acks are pending.
-   */
-  wait(seq: number, timeoutMs: number): Promise<boolean>;
-  acked(seq: number): void;
-  /** Resolves all pending waits with false. */
-  stop(): void;
-}
+class Acks {
+  readonly #waiting = new Map<number, (isAcked: boolean) => void>();
+  #last = Math.floor(Math.random() * 2 ** 16);
 
-function createAcks(): Acks {
-  const waiting = new Map<number, (isAcked: boolean) => void>();
-  let last = Math.floor(Math.random() * 2 ** 16);
-  return {
-    next() {
-      last = (last + 1) % 2 ** 32;
-      return last;
-    },
-    wait(seq, timeoutMs) {
-      if (waiting.size >= PENDING_ACKS_MAX) return Promise.resolve(false);
-      return new Promise((resolve) => {
-        const settle = (isAcked: boolean) => {
-          clearTimeout(timer);
-          waiting.delete(seq);
-          resolve(isAcked);
-        };
-        const timer = setTimeout(settle, timeoutMs, false);
-        waiting.set(seq, settle);
-      });
-    },
-    acked: (seq) => waiting.get(seq)?.(true),
-    stop() {
-      for (const settle of [...waiting.values()]) settle(false);
-    },
-  };
+  next(): number {
+    this.#last = (this.#last + 1) % 2 ** 32;
+    return this.#last;
+  }
+
+  /** Resolves with whether the ack arrived in time, or at once with false if too many acks are pending. */
+  wait(seq: number, timeoutMs: number): Promise<boolean> {
+    if (this.#waiting.size >= PENDING_ACKS_MAX) return Promise.resolve(false);
+    return new Promise((resolve) => {
+      const settle = (isAcked: boolean) => {
+        clearTimeout(timer);
+        this.#waiting.delete(seq);
+        resolve(isAcked);
+      };
+      const timer = setTimeout(settle, timeoutMs, false);
+      this.#waiting.set(seq, settle);
+    });
+  }
+
+  acked(seq: number): void {
+    this.#waiting.get(seq)?.(true);
+  }
+
+  stop(): void {
+    for (const settle of [...this.#waiting.values()]) settle(false);
+  }
 }
 
 /** The queue of gossip to send, with at most one message per member (queue.go `TransmitLimitedQueue`). */

@@ -7,8 +7,8 @@ import { EXIT } from '../../base/process/exit.ts';
 import { styleOf } from '../../base/terminal/style.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { PROGRAM_VARIABLE } from '../../report/findings/commands.ts';
-import type { FindingCode } from '../../report/findings/table.ts';
 import type { Target } from '../check/target.ts';
+import { isOffOrRetired } from '../cli/client/off.ts';
 import type { Choice } from '../cli/client/overview.ts';
 import { offAdvice } from '../cli/stage/remark.ts';
 import { STATUS_EXIT } from '../cli/status/exit-code.ts';
@@ -39,8 +39,6 @@ interface Connection {
 /** Shows the cursor and leaves the alternate screen, which a killed `watch` cannot do itself. */
 const RESTORE_TERMINAL = '\x1b[?25h\x1b[?1049l';
 
-const INACTIVE_CODES: readonly unknown[] = ['turned_off', 'gateway_retired'] satisfies FindingCode[];
-
 const RUN_AGAIN = 'Run the command again to use another gateway';
 const OUTCOME_UNKNOWN = 'The change may have been applied. Check the status before you repeat the command';
 const INCOMPLETE = 'Some nodes may still be filtering. Run the command again';
@@ -49,7 +47,7 @@ const INCOMPLETE = 'Some nodes may still be filtering. Run the command again';
 export async function statusInGateway(flags: PluginFlags, args: readonly string[]): Promise<number> {
   const { cluster, gateways, first, whyInactive } = await connect(flags, args);
   // A gateway of 0.4.0 does not say so itself.
-  if (whyInactive !== undefined && !INACTIVE_CODES.includes(first.overview.verdict.code)) note(whyInactive);
+  if (whyInactive !== undefined && !isOffOrRetired(first.overview)) note(whyInactive);
   // The text report queries all nodes, but JSON output and a single fence's report come from one gateway.
   const isJson = args.some((arg) => /^(--json$|--output(=|$)|-o)/.test(arg));
   const hasRings = first.overview.verdict.code !== 'turned_off';

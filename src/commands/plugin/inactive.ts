@@ -1,18 +1,16 @@
 /** Explains why gateways are missing or do nothing: Ringfence is off, was deleted, or its gateways are retired. */
 
-import { SYSTEM_CLOCK } from '../../base/process/clock.ts';
 import { parseJson } from '../../base/process/json.ts';
 import { fieldsOf, listOf } from '../../inputs/kubernetes/fields.ts';
 import { offServiceNameOf } from '../../inputs/kubernetes/off-switch.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { RELEASE_LABEL } from '../../modes/gateway/members/known-apps.ts';
 import { readStatus } from '../../modes/leader/status/status.ts';
-import { withDeadline } from '../check/deadline.ts';
 import { INSTALLATIONS } from '../check/recorded-installation.ts';
 import { commandFor } from '../check/target.ts';
 import type { Cluster } from './context.ts';
 import { execArgs } from './exec.ts';
-import { runKubectl } from './kubectl.ts';
+import { runKubectlWithin } from './kubectl.ts';
 import { type InstallationFlags, pluginCommand } from './messages.ts';
 import { printPageScript } from './probe.ts';
 import { PROBE_MAX_MS } from './search.ts';
@@ -64,5 +62,5 @@ async function list(cluster: Cluster, args: readonly string[]): Promise<readonly
 }
 
 function run(cluster: Cluster, args: readonly string[]): Promise<string> {
-  return withDeadline(SYSTEM_CLOCK, PROBE_MAX_MS, (deadline) => runKubectl(cluster, args, deadline)).catch(() => '');
+  return runKubectlWithin(cluster, args, PROBE_MAX_MS).catch(() => '');
 }

@@ -42,9 +42,11 @@ interface Collected {
 
 /** Like `runKubectl`, for requests that may need a login first. It has a long timeout and shows login messages. */
 export function queryKubectl(target: Target, args: readonly string[]): Promise<string> {
-  return withDeadline(SYSTEM_CLOCK, KUBECTL_MAX_MS, (deadline) =>
-    runKubectl(target, args, deadline, { mayLogIn: true }),
-  );
+  return runKubectlWithin(target, args, KUBECTL_MAX_MS, { mayLogIn: true });
+}
+
+export function runKubectlWithin(target: Target, args: readonly string[], maxMs: number, options?: RunOptions) {
+  return withDeadline(SYSTEM_CLOCK, maxMs, (deadline) => runKubectl(target, args, deadline, options));
 }
 
 /** Resolves with the standard output. Rejects with a KubectlError, or with a CliError if kubectl cannot be started. */

@@ -1,12 +1,12 @@
 /** Reads the leader's Lease with the user's credentials, which work even if the gateways have lost the API server. */
 
 import { SYSTEM_CLOCK } from '../../base/process/clock.ts';
+import type { InstallationName } from '../../inputs/kubernetes/off-switch.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
 import { RELEASE_LABEL } from '../../modes/gateway/members/known-apps.ts';
-import { withDeadline } from '../check/deadline.ts';
-import { type LeaseName, type LeaseResponse, type LeaseState, readLeaseState } from '../check/leader-lease.ts';
+import { type LeaseResponse, type LeaseState, readLeaseState } from '../check/leader-lease.ts';
 import type { Cluster } from './context.ts';
-import { KubectlError, runKubectl } from './kubectl.ts';
+import { KubectlError, runKubectlWithin } from './kubectl.ts';
 import { PROBE_MAX_MS } from './search.ts';
 
 /** Reads the Lease of the installation that `gateway` belongs to. Never rejects. */
@@ -28,11 +28,11 @@ export function leaseWarning(lease: LeaseState): string | undefined {
   return `WARNING: The GossipRings are out of date, and this status may be too: ${lease.why}. Check the gateways' connection to the API server.`;
 }
 
-async function getLease(cluster: Cluster, { namespace, release }: LeaseName): Promise<LeaseResponse> {
+async function getLease(cluster: Cluster, { namespace, release }: InstallationName): Promise<LeaseResponse> {
   const lease = `leases.coordination.k8s.io/${release}`;
   const args = ['get', lease, `--namespace=${namespace}`, '--ignore-not-found', '--output=json'];
   try {
-    const json = await withDeadline(SYSTEM_CLOCK, PROBE_MAX_MS, (deadline) => runKubectl(cluster, args, deadline));
+    const json = await runKubectlWithin(cluster, args, PROBE_MAX_MS);
     return json.trim() === '' ? 'missing' : { lease: JSON.parse(json) };
   } catch (error) {
     return error instanceof KubectlError && error.isForbidden ? 'forbidden' : { error: (error as Error).message };

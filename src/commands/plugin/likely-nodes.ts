@@ -1,11 +1,9 @@
 /** Guesses which nodes have a ring's pods, so that their gateways are contacted first in a large cluster. */
 
-import { SYSTEM_CLOCK } from '../../base/process/clock.ts';
 import type { Pod } from '../../inputs/kubernetes/pod.ts';
-import { withDeadline } from '../check/deadline.ts';
 import type { Target } from '../check/target.ts';
 import type { Choice } from '../cli/client/overview.ts';
-import { runKubectl } from './kubectl.ts';
+import { runKubectlWithin } from './kubectl.ts';
 import { PROBE_MAX_MS } from './search.ts';
 
 /**
@@ -15,8 +13,7 @@ import { PROBE_MAX_MS } from './search.ts';
 export async function likelyNodes(target: Target, { ring = '', fence }: Choice): Promise<readonly string[]> {
   const namespace = fence === undefined ? ring.split('.').at(-1) : fence.split('/')[0];
   const args = ['get', 'pods', `--namespace=${namespace}`, '--output=jsonpath={.items[*].spec.nodeName}'];
-  const list = (deadline: AbortSignal) => runKubectl(target, args, deadline);
-  return (await withDeadline(SYSTEM_CLOCK, PROBE_MAX_MS, list).catch(() => '')).split(' ');
+  return (await runKubectlWithin(target, args, PROBE_MAX_MS).catch(() => '')).split(' ');
 }
 
 /** Moves the pods on `nodes` to the front, and otherwise keeps the order. */

@@ -33,9 +33,8 @@ export const printPageScript = (path: string): string => `
 export function execProbe(cluster: Cluster): Probe {
   return async (pod: Pod, deadline: AbortSignal) => {
     try {
-      return parseOverview(
-        await runKubectl(cluster, execArgs(pod, [], ['node', '-e', printPageScript(OVERVIEW_PATH)]), deadline),
-      );
+      const args = execArgs(pod, [], ['node', '-e', printPageScript(OVERVIEW_PATH)]);
+      return parseOverview(await runKubectl(cluster, args, deadline));
     } catch (error) {
       const isForbidden = error instanceof KubectlError && error.permission !== undefined;
       throw isForbidden ? forbidden(error.permission, pod.namespace) : error;

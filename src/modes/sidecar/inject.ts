@@ -1,8 +1,3 @@
-/**
- * Decides whether a pod or pod template gets a sidecar, and builds it. Both `ringfence inject` and the webhook use this
- * module. No I/O.
- */
-import { jsonPatch, type PatchOperation } from './changes.ts';
 import { buildConfiguration, type SidecarConfiguration } from './configuration.ts';
 import { sidecarParts } from './containers.ts';
 import { findObstacle } from './obstacles.ts';
@@ -11,8 +6,7 @@ import { type InjectionContext, optOutAnnotation, readTarget, type SidecarOption
 
 export interface Patched extends Omit<SidecarConfiguration, 'text'> {
   readonly kind: 'patched';
-  readonly patch: readonly PatchOperation[];
-  /** The pod with the patch applied. */
+  /** The pod with its sidecar. */
   readonly pod: unknown;
 }
 
@@ -40,11 +34,5 @@ export function injectPod(object: unknown, options: SidecarOptions, context: Inj
   if ('why' in configuration) return { kind: 'unfit', why: configuration.why };
   const { text, ...facts } = configuration;
   const pod = withSidecar(target, sidecarParts(target, options, facts.readsPods), text);
-  return { kind: 'patched', patch: jsonPatch(object, pod), pod, ...facts };
-}
-
-/** Returns the pod without its injected sidecar. The patch is empty if the pod has none. */
-export function uninjectPod(object: unknown): Pick<Patched, 'patch' | 'pod'> {
-  const pod = withoutSidecar(object);
-  return { patch: jsonPatch(object, pod), pod };
+  return { kind: 'patched', pod, ...facts };
 }

@@ -14,8 +14,9 @@ import { appNameIn, hasMemberLabel, KNOWN_NAMES, knownAppOf } from '../gateway/m
 import { isSelected as isSelectedPod } from '../gateway/members/selection.ts';
 import { forecastPod, type PodPlan } from '../gateway/plan.ts';
 import { jsonPatch, withValue } from '../sidecar/changes.ts';
-import { type Injection, injectPod, type Patched, uninjectPod } from '../sidecar/inject.ts';
+import { type Injection, injectPod, type Patched } from '../sidecar/inject.ts';
 import { meshObstacle } from '../sidecar/obstacles.ts';
+import { withoutSidecar } from '../sidecar/pod-parts.ts';
 import {
   type InjectionContext,
   imageNames,
@@ -99,7 +100,7 @@ function injectionContextOf({ name, labels, annotations, mesh }: Namespace): Inj
  */
 function recheckInjected(pod: NewPod, namespace: Namespace, policy: Policy): ReviewDecision {
   const why =
-    meshOf(pod.summary.mesh) && meshObstacle(readTarget(uninjectPod(pod.object).pod, injectionContextOf(namespace)));
+    meshOf(pod.summary.mesh) && meshObstacle(readTarget(withoutSidecar(pod.object), injectionContextOf(namespace)));
   return why === undefined ? { outcome: 'present' } : denyOrSkipIneligible(pod, namespace, why, policy);
 }
 
@@ -121,7 +122,7 @@ function denyOrSkip({ object }: NewPod, reason: string, { unfit }: Policy): Revi
   return {
     outcome: 'skipped',
     why,
-    patch: jsonPatch(object, withValue(uninjectPod(object).pod, SKIPPED_ANNOTATION_PATH, why)),
+    patch: jsonPatch(object, withValue(withoutSidecar(object), SKIPPED_ANNOTATION_PATH, why)),
   };
 }
 

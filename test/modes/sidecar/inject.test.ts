@@ -3,7 +3,8 @@ import { deepStrictEqual } from 'node:assert';
 import * as fc from 'fast-check';
 import t from 'tap';
 import { jsonPatch } from '../../../src/modes/sidecar/changes.ts';
-import { injectPod, uninjectPod } from '../../../src/modes/sidecar/inject.ts';
+import { injectPod } from '../../../src/modes/sidecar/inject.ts';
+import { withoutSidecar } from '../../../src/modes/sidecar/pod-parts.ts';
 import type { InjectionContext } from '../../../src/modes/sidecar/target.ts';
 import { including, lacks, matches } from '../../matches.ts';
 import { PROPERTY } from '../../property.ts';
@@ -13,9 +14,9 @@ import { APP, applyPatch, configOf, type Json, LABELS, member, OPTIONS } from '.
 function injected(pod: Json, options: object = {}, around: InjectionContext = {}): Json {
   const result = injectPod(pod, { ...OPTIONS, ...options }, around);
   if (result.kind !== 'patched') throw new Error(JSON.stringify(result));
-  const patched = applyPatch(pod, result.patch);
+  const patched = applyPatch(pod, jsonPatch(pod, result.pod));
   deepStrictEqual(injectPod(patched, OPTIONS), { kind: 'already-injected' });
-  deepStrictEqual(applyPatch(patched, uninjectPod(patched).patch), pod);
+  deepStrictEqual(applyPatch(patched, jsonPatch(patched, withoutSidecar(patched))), pod);
   return patched;
 }
 

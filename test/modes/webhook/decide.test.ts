@@ -4,7 +4,7 @@ import { parseConfig } from '../../../src/inputs/config/load.ts';
 import type { KubernetesApi } from '../../../src/inputs/kubernetes/api.ts';
 import type { Namespace } from '../../../src/inputs/kubernetes/namespace-watch.ts';
 import { matchesSelector } from '../../../src/inputs/kubernetes/selector.ts';
-import { withValue } from '../../../src/modes/sidecar/changes.ts';
+import { jsonPatch, withValue } from '../../../src/modes/sidecar/changes.ts';
 import { injectPod, type Patched } from '../../../src/modes/sidecar/inject.ts';
 import { decideInjection, type Policy } from '../../../src/modes/webhook/decide.ts';
 import { createNamespaceLookup, NAMESPACE_TIMEOUT_MS } from '../../../src/modes/webhook/namespaces.ts';
@@ -23,7 +23,7 @@ function decideOn(object: unknown, namespace: Partial<Namespace> = {}, policy: P
 }
 
 t.test("the patch is the injector's, and a second review changes nothing", async (t) => {
-  t.strictSame(decideOn(member()).patch, INJECTED.patch);
+  t.strictSame(decideOn(member()).patch, jsonPatch(member(), INJECTED.pod));
   t.strictSame(decideOn(INJECTED.pod, {}, { image: 'ringfence:2' }), { outcome: 'present' });
 });
 

@@ -4,6 +4,7 @@
  */
 
 import { CliError, EXIT, oneLine, usageError } from '../../../base/process/exit.ts';
+import { readUpTo } from '../../../base/process/files.ts';
 import { DEFAULT_ADMIN } from '../../../report/admin/http.ts';
 
 /** The default timeout. It is short because the API responds from memory. */
@@ -37,8 +38,8 @@ export async function probeAdmin(call: AdminPath): Promise<string | undefined> {
 
 /** Returns the URL of a call. Throws a CliError if `admin` is not an HTTP URL. */
 export function targetOf({ admin, path }: AdminPath): URL {
-  const base = URL.canParse(admin) ? new URL(admin) : undefined;
-  if (base === undefined || !/^https?:$/.test(base.protocol))
+  const base = URL.parse(admin);
+  if (base === null || !/^https?:$/.test(base.protocol))
     throw usageError(`--admin must be an http URL such as ${DEFAULT_ADMIN}`);
   return new URL(path, base);
 }
@@ -52,14 +53,9 @@ export function lineOf(url: URL, why: string): string {
 }
 
 export async function readBounded(response: Response): Promise<string> {
-  const chunks: Uint8Array[] = [];
-  let size = 0;
-  for await (const chunk of (response.body ?? []) as AsyncIterable<Uint8Array>) {
-    size += chunk.length;
-    if (size > ANSWER_MAX_BYTES) throw new Error(`the response is larger than ${ANSWER_MAX_BYTES} bytes`);
-    chunks.push(chunk);
-  }
-  return Buffer.concat(chunks).toString('utf8');
+  const body = response.body === null ? '' : await readUpTo(response.body, ANSWER_MAX_BYTES);
+  if (body === undefined) throw new Error(`the response is larger than ${ANSWER_MAX_BYTES} bytes`);
+  return body.toString();
 }
 
 export function reasonOf(error: unknown, timeoutMs: number): string {

@@ -1,5 +1,6 @@
 /** Reads the input of `ringfence inject`, and writes the output in the same text encoding as the input. */
 import { createReadStream } from 'node:fs';
+import { readUpTo } from '../../../base/process/files.ts';
 import { decodeTextFile, encodingOf, type TextEncoding } from '../../../core/protocol/codec/text-file.ts';
 import { readError } from '../../../inputs/config/load.ts';
 import { ManifestError } from '../../../modes/sidecar/manifests/documents.ts';
@@ -26,17 +27,15 @@ export async function readInputs(files: readonly string[]): Promise<Input[]> {
   let room = INPUT_MAX_MIB * 1024 * 1024;
   for (const file of files) {
     const name = file === '-' ? 'standard input' : file;
-    const chunks: Buffer[] = [];
+    let bytes: Buffer | undefined;
     try {
-      for await (const chunk of file === '-' ? process.stdin : createReadStream(file)) {
-        room -= chunk.length;
-        if (room < 0) throw new Error(`the input has more than ${INPUT_MAX_MIB} MiB`);
-        chunks.push(chunk);
-      }
+      bytes = await readUpTo(file === '-' ? process.stdin : createReadStream(file), room);
+      if (bytes === undefined) throw new Error(`the input has more than ${INPUT_MAX_MIB} MiB`);
     } catch (cause) {
       throw new ManifestError(`${name}: cannot be read: ${readError(cause)}`, { cause });
     }
-    inputs.push(decode(name, Buffer.concat(chunks)));
+    room -= bytes.length;
+    inputs.push(decode(name, bytes));
   }
   if (inputs.every(({ text }) => text.trim() === '')) throw new ManifestError('the input is empty');
   return inputs;

@@ -1,5 +1,4 @@
 /** `ringfence webhook`: serves the API server's admission reviews of new pods, until a signal stops it. */
-
 import { setTimeout as sleep } from 'node:timers/promises';
 import { SYSTEM_CLOCK } from '../../../base/process/clock.ts';
 import { EXIT, usageError } from '../../../base/process/exit.ts';

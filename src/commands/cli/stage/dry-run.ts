@@ -1,5 +1,4 @@
 /** `ringfence stage --dry-run`: reports what the command would do, and changes nothing. */
-
 import { EXIT } from '../../../base/process/exit.ts';
 import { groupBy } from '../../../base/process/group-by.ts';
 import { print, Refusal } from '../../../base/terminal/print.ts';

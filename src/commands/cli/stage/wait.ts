@@ -1,5 +1,4 @@
 /** `ringfence stage --wait`: changes the stage one step at a time, taking each step as soon as it is safe. */
-
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type CliError, commandError, EXIT } from '../../../base/process/exit.ts';
 import { paragraph } from '../../../base/terminal/layout.ts';

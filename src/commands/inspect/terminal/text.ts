@@ -4,7 +4,7 @@ import { type Block, paragraph, render } from '../../../base/terminal/layout.ts'
 import { withReminder } from '../../../base/terminal/print.ts';
 import { styleOf, type Terminal, widthOr80 } from '../../../base/terminal/style.ts';
 import { table } from '../../../base/terminal/table.ts';
-import { type Text, toned } from '../../../base/terminal/text.ts';
+import { count, type Text, toned } from '../../../base/terminal/text.ts';
 import { labelName } from '../findings.ts';
 import type { CaptureFinding, EvidenceFrame, FlowRow, FrameLine, LabelText, Observation, Report } from '../report.ts';
 
@@ -83,9 +83,8 @@ function captureLines({ capture }: Report): Block[] {
     'not IP': counts.notIp,
     'extracted from tunnels': counts.tunnelled,
   }).flatMap(([what, count]) => (count === 0 ? [] : `${what}: ${count}`));
-  const frames = counts.frames === 1 ? '1 frame' : `${counts.frames} frames`;
   return [
-    paragraph('', `${file}: ${format ?? 'no capture'}, ${frames}, ${counts.bytes} bytes`, 2),
+    paragraph('', `${file}: ${format ?? 'no capture'}, ${count(counts.frames, 'frame')}, ${counts.bytes} bytes`, 2),
     ...(firstAt === null ? [] : [`  ${time(firstAt)} to ${time(lastAt)} UTC`]),
     ...(parts.length === 0 ? [] : [paragraph('  ', parts.join(', '))]),
     ...notes.map((note) => paragraph(toned('warn', '  note: '), note)),
@@ -102,14 +101,12 @@ function tableLines({ capture, labels, flows, members, keys, instances, problems
       1,
       ['label', 'frames', 'bytes', 'members', 'first', 'last', 'senders'],
       labels.map((row) => [
-        ...[
-          label(row.label),
-          String(row.frames),
-          String(row.bytes),
-          String(row.members),
-          when(row.firstAt),
-          when(row.lastAt),
-        ],
+        label(row.label),
+        String(row.frames),
+        String(row.bytes),
+        String(row.members),
+        when(row.firstAt),
+        when(row.lastAt),
         `${row.senders.slice(0, 3).join(' ')}${row.senders.length > 3 ? ` and ${row.senders.length - 3} more` : ''}`,
       ]),
     ),
@@ -153,15 +150,13 @@ function tableLines({ capture, labels, flows, members, keys, instances, problems
       'Malformed, harmful or unreadable frames',
       4,
       ['reason', 'from', 'to', 'count', 'first frame', 'what it means'],
-      problems.map((row) => [
-        ...[
-          toned('warn', row.reason),
-          row.source,
-          row.destination,
-          String(row.count),
-          String(row.first.frame),
-          row.sentence,
-        ],
+      problems.map(({ reason, source, destination, count, first, sentence }) => [
+        toned('warn', reason),
+        source,
+        destination,
+        String(count),
+        String(first.frame),
+        sentence,
       ]),
     ),
     ...section(

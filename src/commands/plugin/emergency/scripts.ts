@@ -15,7 +15,7 @@ import { withDeadline } from '../../check/deadline.ts';
 import type { Target } from '../../check/target.ts';
 import { readFenceResults } from '../../cli/client/stage-results.ts';
 import { execArgs } from '../exec.ts';
-import { collectKubectl, errorOf, runKubectl } from '../kubectl.ts';
+import { collectKubectl, errorOf, runKubectlWithin } from '../kubectl.ts';
 import { ADMIN_PORT } from '../probe.ts';
 import { PROBE_MAX_MS } from '../search.ts';
 
@@ -173,6 +173,5 @@ async function runScript(
     setTimeout(fail, ${maxMs}, new Error('its admin API did not respond'));
     readline.createInterface({ input: process.stdin }).once('line', (line) => main(JSON.parse(line)).then(finish, fail));`;
   const args = execArgs(pod, ['--stdin'], ['node', '-e', script]);
-  const run = (deadline: AbortSignal) => runKubectl(target, args, deadline, { input: `${JSON.stringify(input)}\n` });
-  return JSON.parse(await withDeadline(SYSTEM_CLOCK, maxMs, run));
+  return JSON.parse(await runKubectlWithin(target, args, maxMs, { input: `${JSON.stringify(input)}\n` }));
 }

@@ -63,17 +63,10 @@ function editWhole(manifest: Manifest, value: unknown): Manifest {
   if (changes.length === 0) return manifest;
   try {
     let source: ManifestSource = { text: manifest.text, document: parseManifest(manifest.text) };
-    source = edited(
-      source,
-      copyAliases(
-        source,
-        changes.map(({ path }) => path),
-      ),
-    );
-    source = edited(
-      source,
-      changes.flatMap((change) => splicesOf(source, change)),
-    );
+    const paths = changes.map(({ path }) => path);
+    source = edited(source, copyAliases(source, paths));
+    const splices = changes.flatMap((change) => splicesOf(source, change));
+    source = edited(source, splices);
     source = edited(source, restoreAliases(source));
     if (!isDeepStrictEqual(contentOf(source.document), value))
       throw new Error('the edited text does not parse to the expected value');

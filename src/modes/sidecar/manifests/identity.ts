@@ -44,10 +44,7 @@ export function identifyRings(
   for (const member of members) {
     const found = membershipsOf(member.target);
     for (const { cluster, port, isExtra } of 'why' in found ? [] : found) {
-      rings.set(keyOf(cluster), [
-        ...(rings.get(keyOf(cluster)) ?? []),
-        { ...member, port, ...(isExtra && { isExtra }) },
-      ]);
+      rings.getOrInsert(keyOf(cluster), []).push({ ...member, port, ...(isExtra && { isExtra }) });
     }
   }
   const services = objects.filter(({ type }) => type === 'Service');
