@@ -6,7 +6,7 @@ import { adminFence, processOf, request } from './admin/helpers.ts';
 import { overviewAt, troubledFence } from './findings/scenes.ts';
 
 t.test('the error of the admin API that has no code', async (t) => {
-  const headers = { contentType: 'application/json', authorization: 'Bearer token' };
+  const headers = { 'content-type': 'application/json', authorization: 'Bearer token' };
   const post = request('/api/v1/stage', { method: 'POST', headers, body: JSON.stringify({ stage: 'label' }) });
   const { body } = await route(processOf(adminFence()), post, '');
   t.equal(JSON.parse(body).error, 'no write token is configured');

@@ -11,16 +11,16 @@ import { inLanes } from '../../base/process/lanes.ts';
 import type { GatewayAddress } from '../../control/fence/leader.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import { fieldsOf } from '../../inputs/kubernetes/fields.ts';
-import { isWrongToken, type Signer, signersOf, type WriteToken } from '../../report/admin/auth.ts';
+import { isWrongToken, type Signer, sameSecret, signersOf, type WriteToken } from '../../report/admin/auth.ts';
 import { QUESTION_MAX_BYTES, REPORT_PATH } from '../../report/admin/http.ts';
 import { readBody } from '../../report/admin/server.ts';
 import {
-  hasValidSignature,
   type NodeReport,
   type ReportRequest,
   type Roster,
   reportSchema,
   SIGNATURE_HEADER,
+  signReport,
 } from './messages.ts';
 
 /** The timeout of a request, from dialling the gateway to the end of its report. */
@@ -76,11 +76,11 @@ async function queryWithSigners([signer, ...others]: readonly Signer[], call: Ca
     });
     const body = (await readBody(response, REPORT_MAX_BYTES)) ?? '';
     if (response.statusCode !== 200) {
-      const errorBody = parseErrorBody(body);
+      const errorBody = fieldsOf(parseJson(body) ?? { error: 'no reason given' });
       if (isWrongToken(errorBody) && others.length > 0) return queryWithSigners(others, call);
       return `its gateway refused the request: ${escapeText(String(errorBody['error']), 200)}`;
     }
-    if (!hasValidSignature(signer.token, nonce, body, String(response.headers[SIGNATURE_HEADER])))
+    if (!sameSecret(String(response.headers[SIGNATURE_HEADER]), signReport(signer.token, nonce, body)))
       return "the response from its gateway's address is not signed with the write token";
     return reportSchema.safeParse(JSON.parse(body)).data ?? "its gateway's report cannot be read";
   } catch (error) {
@@ -89,10 +89,6 @@ async function queryWithSigners([signer, ...others]: readonly Signer[], call: Ca
   } finally {
     asked.destroy();
   }
-}
-
-function parseErrorBody(body: string): ReturnType<typeof fieldsOf> {
-  return fieldsOf(parseJson(body) ?? { error: 'no reason given' });
 }
 
 export interface NodeResult {

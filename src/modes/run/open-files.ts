@@ -2,18 +2,14 @@
  * Warns if the limit on open files is lower than what the fences may need. At the limit, new sockets fail and the admin
  * API stops responding.
  */
-import { readFileSync } from 'node:fs';
+import { readOrEmpty } from '../../base/process/files.ts';
 import type { FenceConfig } from '../../inputs/config/resolve.ts';
 import { ADMIN_CONNECTIONS_MAX } from '../../report/admin/server.ts';
 
 /** Returns a one-line warning. Undefined if the limit is high enough or unknown. */
 export function openFilesWarning(fences: readonly Pick<FenceConfig, 'mode' | 'streams'>[]): string | undefined {
-  let limit: number | undefined;
-  try {
-    limit = openFilesLimit(readFileSync('/proc/self/limits', 'utf8'));
-  } catch {
-    // /proc/self/limits exists only on Linux.
-  }
+  // The file exists only on Linux.
+  const limit = openFilesLimit(readOrEmpty('/proc/self/limits'));
   const needed = openFilesNeeded(fences);
   if (limit === undefined || limit >= needed) return undefined;
   return `the open file limit is ${limit}, but the fences may need ${needed}, so a flood could make the admin API unreachable: raise the limit (ulimit -n), or lower limits.streams and limits.sessions`;

@@ -37,36 +37,18 @@ export interface Webhook extends WebhookListener {
 /** Starts the webhook. Rejects with an AdminStartError. */
 export async function startWebhook(options: WebhookOptions): Promise<Webhook> {
   const { certificates, api, log } = options;
-  const namespaces = createNamespaceLookup({
+  const watching = (what: string) => ({
     api,
     clock: SYSTEM_CLOCK,
-    onProblem: createProblemLogger(log, 'namespaces'),
+    onChange() {},
+    onProblem: createProblemLogger(log, what),
   });
+  const namespaces = createNamespaceLookup(watching('namespaces'));
   const { gateway, awaitService } = options.policy();
-  const gossipRings =
-    gateway &&
-    createGossipRingLookup(gateway.namespaces, {
-      api,
-      clock: SYSTEM_CLOCK,
-      onProblem: createProblemLogger(log, 'GossipRings'),
-    });
-  const limitRangeWatch =
-    gateway &&
-    createLimitRangeWatch({
-      api,
-      clock: SYSTEM_CLOCK,
-      onChange() {},
-      onProblem: createProblemLogger(log, 'LimitRanges'),
-    });
+  const gossipRings = gateway && createGossipRingLookup(gateway.namespaces, watching('GossipRings'));
+  const limitRangeWatch = gateway && createLimitRangeWatch(watching('LimitRanges'));
   const installation = installationOf(awaitService);
-  const offWatch =
-    installation &&
-    createOffWatch(installation, {
-      api,
-      clock: SYSTEM_CLOCK,
-      onChange() {},
-      onProblem: createProblemLogger(log, 'the off switch'),
-    });
+  const offWatch = installation && createOffWatch(installation, watching('the off switch'));
   // Without the RBAC permission, the watch would never see the Service's deletion.
   const isOff = (): boolean => offWatch?.isOff() === true && !offWatch.isForbidden();
   const awaitRoute = (mode: AwaitContext['mode']) => async (body: string) => {
@@ -107,11 +89,8 @@ export async function startWebhook(options: WebhookOptions): Promise<Webhook> {
     isDraining ? 'stopping' : (whyNotSynced(namespaces) ?? whySwitchUnknown(offWatch) ?? certificates.whyNotReady()),
   );
   const admin = await startListener({ name: 'the admin API', address: options.adminAddress, routes });
-  certificates.start();
-  namespaces.start();
-  gossipRings?.start();
-  limitRangeWatch?.start();
-  offWatch?.start();
+  const sources = [certificates, namespaces, gossipRings, limitRangeWatch, offWatch];
+  for (const source of sources) source?.start();
   return {
     address: reviews.address,
     adminAddress: admin.address,
@@ -121,11 +100,7 @@ export async function startWebhook(options: WebhookOptions): Promise<Webhook> {
     },
     async stop() {
       await Promise.all([reviews.stop(), admin.stop()]);
-      certificates.stop();
-      namespaces.stop();
-      gossipRings?.stop();
-      limitRangeWatch?.stop();
-      offWatch?.stop();
+      for (const source of sources) source?.stop();
     },
   };
 }

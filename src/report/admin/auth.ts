@@ -77,7 +77,7 @@ export function hasBodySignature({ headers }: AdminRequest): boolean {
 /** Returns the error response for a client that may not write, or undefined if the client is authorised. */
 export function denyWrite(request: AdminRequest, writeToken: WriteToken): AdminResponse | undefined {
   const { headers } = request;
-  const type = (headers.contentType ?? '').split(';', 1)[0]?.trim().toLowerCase();
+  const type = (headers['content-type'] ?? '').split(';', 1)[0]?.trim().toLowerCase();
   // A page in a browser cannot send JSON to another origin without a CORS preflight, which this server never grants.
   if (type !== 'application/json') return failure(415, 'content-type must be application/json');
   if (headers.authorization !== undefined) return denyCredential(request, writeToken);
@@ -125,7 +125,7 @@ function isLocal({ remoteAddress, isAtMember }: AdminRequest): boolean {
 }
 
 /** Compares two secrets in constant time. They are hashed first, so that both have the same length. */
-function sameSecret(a: string, b: string): boolean {
+export function sameSecret(a: string, b: string): boolean {
   const hash = (text: string) => createHash('sha256').update(text).digest();
   return timingSafeEqual(hash(a), hash(b));
 }

@@ -2,6 +2,7 @@
  * Represents requests and responses as plain objects, so that routes can be tested without a socket. This module also
  * defines the formats that all responses share.
  */
+import type { IncomingHttpHeaders } from 'node:http';
 import type { Writable } from 'node:stream';
 import { type Clock, wallTime } from '../../base/process/clock.ts';
 import type { ErrorResponse } from '../../control/api/error.ts';
@@ -23,14 +24,10 @@ export interface AdminRequest {
   /** The path alone, starting with a slash. */
   readonly path: string;
   readonly query: URLSearchParams;
-  readonly headers: {
-    readonly accept?: string | undefined;
-    readonly acceptEncoding?: string | undefined;
-    readonly contentType?: string | undefined;
-    readonly authorization?: string | undefined;
-    readonly host?: string | undefined;
-    readonly origin?: string | undefined;
-  };
+  readonly headers: Pick<
+    IncomingHttpHeaders,
+    'accept' | 'accept-encoding' | 'content-type' | 'authorization' | 'host' | 'origin'
+  >;
   readonly body: string;
   /** The client's IP address, without an IPv6 zone such as `%eth0`. */
   readonly remoteAddress: string;
@@ -59,12 +56,7 @@ export function json<Body = never>(
   value: NoInfer<Body>,
   headers: Readonly<Record<string, string>> = {},
 ): AdminResponse {
-  return {
-    status,
-    contentType: JSON_TYPE,
-    body: `${JSON.stringify(value, null, 1)}\n`,
-    headers,
-  };
+  return { status, contentType: JSON_TYPE, body: `${JSON.stringify(value, null, 1)}\n`, headers };
 }
 
 export function text(status: number, body: string): AdminResponse {

@@ -18,7 +18,7 @@ import { mergeAlarmsOf, mergeWarningsOf } from '../../control/fence/merge-findin
 import type { FenceState } from '../../control/fence/state.ts';
 import { type ClassifiedMember, classifiedMembers } from '../../control/ring/members.ts';
 import type { KvInstance, KvKey } from '../../core/gossip/instances.ts';
-import type { MemberView } from '../../core/gossip/members.ts';
+import { isAliveOrSuspect } from '../../core/gossip/members.ts';
 import type { MergeAlarm } from '../../core/gossip/merge/alarms.ts';
 import type { ForeignTuple } from '../../core/gossip/merge/foreign-members.ts';
 import type { Mention } from '../../core/gossip/merge/foreign-table.ts';
@@ -28,6 +28,7 @@ import { formatEndpoint } from '../../core/protocol/address.ts';
 import { escapeBytes, escapeText } from '../../core/protocol/codec/text.ts';
 import { decodeNodeMeta } from '../../core/protocol/dskit.ts';
 import { NODE_META_MAX_BYTES } from '../../core/protocol/limits.ts';
+import { bounded, compareText } from '../findings/words.ts';
 import { time, timeOrNull } from './http.ts';
 
 /** The default and maximum number of rows in each list that `/api/v1/members` returns for a fence. */
@@ -45,10 +46,8 @@ function ringOf(fence: FenceState, limit: number): ShownGossip | null {
   const { gossip } = fence.inspection;
   if (gossip === undefined) return null;
   const nowMs = fence.context.now();
-  const list = <Row, Shown>(rows: readonly Row[], show: (row: Row, clock: Clock) => Shown): Bounded<Shown> => ({
-    total: rows.length,
-    rows: rows.slice(0, limit).map((row) => show(row, fence.env.clock)),
-  });
+  const list = <Row, Shown>(rows: readonly Row[], show: (row: Row, clock: Clock) => Shown): Bounded<Shown> =>
+    bounded(rows, limit, (row) => show(row, fence.env.clock));
   const { keys, instances } = currentGossip(fence)?.instances(nowMs) ?? { keys: [], instances: [] };
   return {
     canTellMerges: gossip.canTellMerges(),
@@ -65,13 +64,8 @@ function ringOf(fence: FenceState, limit: number): ShownGossip | null {
   };
 }
 
-function isGone({ state }: MemberView): boolean {
-  return state === 'dead' || state === 'left';
-}
-
 function liveFirst({ member: a }: ClassifiedMember, { member: b }: ClassifiedMember): number {
-  if (isGone(a) !== isGone(b)) return isGone(a) ? 1 : -1;
-  return a.name < b.name ? -1 : a.name > b.name ? 1 : 0;
+  return Number(isAliveOrSuspect(b)) - Number(isAliveOrSuspect(a)) || compareText(a.name, b.name);
 }
 
 function showMember({ member, directEvidence, belongs, evidence }: ClassifiedMember, clock: Clock): GossipMember {

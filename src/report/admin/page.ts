@@ -40,7 +40,7 @@ export async function pageFile(name: keyof typeof TYPES, { headers }: AdminReque
   }
   const answer = { status: 200, contentType: `${TYPES[name]}; charset=utf-8` };
   const policy = { 'content-security-policy': POLICY };
-  return accepts(headers.acceptEncoding, 'gzip')
+  return accepts(headers['accept-encoding'], 'gzip')
     ? { ...answer, body: '', bytes: packed, headers: { ...policy, 'content-encoding': 'gzip' } }
     : { ...answer, body: gunzipSync(packed).toString(), headers: policy };
 }

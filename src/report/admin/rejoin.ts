@@ -3,6 +3,7 @@
  * Clients need the same authorisation as for a stage change.
  */
 
+import { isRecord, parseJson } from '../../base/process/json.ts';
 import type { RejoinResponse } from '../../control/api/rejoin.ts';
 import type { FenceState } from '../../control/fence/state.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
@@ -49,12 +50,8 @@ function fitnessOf({ path, inspection, context }: FenceState): number {
  * here, whose signature does not cover the path.
  */
 function readBody(body: string): { readonly ring: string | undefined } | undefined {
-  try {
-    const value: unknown = JSON.parse(body);
-    if (typeof value !== 'object' || value === null || Array.isArray(value)) return undefined;
-    const { ring, ...rest } = value as Readonly<Record<string, unknown>>;
-    return (ring === undefined || typeof ring === 'string') && Object.keys(rest).length === 0 ? { ring } : undefined;
-  } catch {
-    return undefined;
-  }
+  const value = parseJson(body);
+  if (!isRecord(value)) return undefined;
+  const { ring, ...rest } = value;
+  return (ring === undefined || typeof ring === 'string') && Object.keys(rest).length === 0 ? { ring } : undefined;
 }

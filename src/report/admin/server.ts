@@ -2,6 +2,7 @@
  * The admin server: it serves the routes with node:http, and sets explicit limits on sizes, timeouts and connections.
  */
 
+import { once } from 'node:events';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import { type Clock, SYSTEM_CLOCK } from '../../base/process/clock.ts';
 import { formatEndpoint } from '../../core/protocol/address.ts';
@@ -108,31 +109,21 @@ function boundAddress(server: Server, { address }: AdminOptions): Endpoint {
  * Starts listening. On failure, rejects with an AdminStartError whose message begins with `name`, such as "the admin
  * API".
  */
-export function listen(
+export async function listen(
   server: Server,
   name: string,
   { address, socket }: Pick<AdminOptions, 'address' | 'socket'>,
 ): Promise<void> {
-  const where = formatEndpoint(address);
-  return new Promise((resolve, reject) => {
-    const fail = (error: NodeJS.ErrnoException) => {
-      const code = error.code ?? 'unknown';
-      reject(
-        new AdminStartError(`${name} cannot listen on ${where}: ${LISTEN_ERRORS[code] ?? code}`, {
-          cause: error,
-        }),
-      );
-    };
-    server.once('error', fail);
-    // If no host is given, Node.js listens on [::], and falls back to 0.0.0.0 if the kernel has no IPv6.
-    const host = address.address === '::' ? undefined : address.address;
-    server.listen(socket === undefined ? { host, port: address.port } : { fd: socket }, () => {
-      server.off('error', fail);
-      // Errors of individual connections do not arrive here. An error of the listener, such as running out of file
-      // descriptors, must not crash the process.
-      server.on('error', () => {});
-      resolve();
-    });
+  // Errors of individual connections do not arrive here. An error of the listener, such as running out of file
+  // descriptors, must not crash the process.
+  server.on('error', () => {});
+  // If no host is given, Node.js listens on [::], and falls back to 0.0.0.0 if the kernel has no IPv6.
+  const host = address.address === '::' ? undefined : address.address;
+  server.listen(socket === undefined ? { host, port: address.port } : { fd: socket });
+  await once(server, 'listening').catch((cause: NodeJS.ErrnoException) => {
+    const { code = 'unknown' } = cause;
+    const why = LISTEN_ERRORS[code] ?? code;
+    throw new AdminStartError(`${name} cannot listen on ${formatEndpoint(address)}: ${why}`, { cause });
   });
 }
 
@@ -198,21 +189,13 @@ async function respond(
   const leave = isLargeQuestion ? questions.enter(request.socket) : undefined;
   const body = await readBody(request, maxBytes).finally(leave);
   if (body === undefined) return failure(413, `the request body exceeds ${maxBytes} bytes`);
-  const {
-    accept,
-    'accept-encoding': acceptEncoding,
-    'content-type': contentType,
-    authorization,
-    host,
-    origin,
-  } = request.headers;
   return route(
     view,
     {
       method: request.method ?? 'GET',
       path,
       query,
-      headers: { accept, acceptEncoding, contentType, authorization, host, origin },
+      headers: request.headers,
       body,
       remoteAddress: endpointOf(request.socket.remoteAddress ?? '', 0).address,
       localAddress: endpointOf(request.socket.localAddress ?? '', 0).address,

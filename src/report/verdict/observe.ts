@@ -42,14 +42,9 @@ export function ownVerdict(reading: RingReading, observation: RingObservation, l
 }
 
 /** Observes a ring and decides on it, for outputs that need no summary of foreign traffic. */
-export function ringHealth(
-  ring: ObservedRing,
-  report: RingReport,
-  sources: FenceSurroundings,
-  leader?: LeaderVerdict,
-): DecidedRing {
+export function ringHealth(ring: ObservedRing, report: RingReport, sources: FenceSurroundings): DecidedRing {
   const reading = readingOf(report, sources.gateway);
-  return ownVerdict(reading, observeRing(ring, reading, sources), leader);
+  return ownVerdict(reading, observeRing(ring, reading, sources));
 }
 
 /** Leaves out what does not affect another process's verdict. */

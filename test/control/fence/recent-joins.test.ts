@@ -28,7 +28,7 @@ async function assertListsNewcomer(t: Test, stage: string) {
   fence.context.payload.packet(source, packet, 0, packet.length);
   t.strictSame(await members(), []);
 
-  const headers = { contentType: 'application/json', host: '127.0.0.1:9746' };
+  const headers = { 'content-type': 'application/json', host: '127.0.0.1:9746' };
   const body = JSON.stringify({ stage: 'enforce', force: true, label: hex('blue') });
   await pod.finish(route(view, request('/api/v1/stage', { method: 'POST', headers, body }), ''));
   t.equal(fence.adoption.machine.stage(), 'enforce');

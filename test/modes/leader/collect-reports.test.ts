@@ -164,7 +164,7 @@ t.test("a new owner of a gateway's address cannot retire others with the leader'
   const view = { ...EMPTY, metrics: async () => ({ contentType: '', body: '' }), retire: async () => [] };
   const body = JSON.stringify({ nonce: 'a', rosters: [] });
   const statusOf = async (path: string, authorization: string) => {
-    const headers = { contentType: 'application/json', authorization };
+    const headers = { 'content-type': 'application/json', authorization };
     const request = {
       method: 'POST',
       path,

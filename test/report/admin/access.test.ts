@@ -23,7 +23,7 @@ const TOKEN = 'the-write-token';
 const [GATEWAY, OTHER_GATEWAY, TENANT] = ['10.0.0.2', '10.0.0.3', '10.0.0.7'];
 const FROM_TENANT = { remoteAddress: TENANT, localAddress: GATEWAY };
 const STATUS = '/api/v1/status';
-const JSON_HEADERS = { contentType: 'application/json' };
+const JSON_HEADERS = { 'content-type': 'application/json' };
 
 function gatewayOf(fence = adminFence()): ProcessState {
   const isOwnGateway = async (address: string) => address === OTHER_GATEWAY;
@@ -136,7 +136,7 @@ async function serve(t: Test, answer: (asked: AdminRequest) => AdminResponse | P
     const { method = '', url = '', headers } = incoming;
     const wallMs = Date.now() + aheadMs;
     const body = (await readBody(incoming, 4_096)) ?? '';
-    const sent = { authorization: headers.authorization, contentType: headers['content-type'] };
+    const sent = { authorization: headers.authorization, 'content-type': headers['content-type'] };
     const asked = request(url, { ...FROM_TENANT, method, headers: sent, body, wallMs });
     received.push(asked);
     const answered = await answer(asked);

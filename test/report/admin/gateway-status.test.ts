@@ -97,7 +97,7 @@ t.test("a gateway's probe asks the gateway, and not its fences", async (t) => {
 t.test('a stage for the only ring of the node, or for one that is named', async (t) => {
   const post = async (fences: ReturnType<typeof fence>[], body: object) => {
     const change = { method: 'POST', body: JSON.stringify(body) };
-    const headers = { host: '127.0.0.1:9746', contentType: 'application/json' };
+    const headers = { host: '127.0.0.1:9746', 'content-type': 'application/json' };
     const state = { ...processWith(ringsOf(fences)), gateway: gatewayState() };
     const answer = await route(state, request('/api/v1/stage', { ...change, headers }), '');
     return { status: answer.status, ...(JSON.parse(answer.body) as object) };

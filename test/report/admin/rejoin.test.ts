@@ -9,7 +9,7 @@ import { gatewayState } from './gateway-state.ts';
 import { processOf, request } from './helpers.ts';
 import { fedFence } from './overview/fed-fence.ts';
 
-const HEADERS = { contentType: 'application/json', host: '127.0.0.1:9746' };
+const HEADERS = { 'content-type': 'application/json', host: '127.0.0.1:9746' };
 
 async function post(view: ProcessState, body: string, change: Partial<AdminRequest> = {}) {
   const answer = await route(

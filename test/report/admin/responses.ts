@@ -7,7 +7,7 @@ import { createFakeClock } from '../../base/process/fake-clock.ts';
 import { overviewAt } from '../findings/scenes.ts';
 import { request } from './helpers.ts';
 
-const POST = { method: 'POST', headers: { contentType: 'application/json', host: '127.0.0.1:9746' } };
+const POST = { method: 'POST', headers: { 'content-type': 'application/json', host: '127.0.0.1:9746' } };
 
 /** Resolves with the parsed body, whatever the status. With `body`, the request is a POST. */
 export async function responseOf(state: ProcessState, path: string, body?: object): Promise<unknown> {

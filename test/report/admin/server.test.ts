@@ -157,7 +157,7 @@ t.test("slow questions do not shut out the leader's", MANY_ADDRESSES, async (t) 
 
 t.test("a client behind a mesh's sidecar needs the token", async (t) => {
   const refusalOf = (remoteAddress: string, authorization?: string): number | undefined => {
-    const headers = { contentType: 'application/json', host: 'localhost', authorization };
+    const headers = { 'content-type': 'application/json', host: 'localhost', authorization };
     const request = { method: 'POST', path: '/', query: new URLSearchParams(), body: '', headers, remoteAddress };
     return denyWrite({ ...request, wallMs: 0 }, 'secret')?.status;
   };

@@ -14,7 +14,7 @@ import { adminFence, processOf, request } from './helpers.ts';
 const TOKEN = 'a-token-of-sixteen-characters';
 /** A fence whose app does not speak as the wire does. */
 const TRANSLATES = { labelModes: { sends: 'none', takes: 'none', wire: 'own' }, floor: 'accept' } as const;
-const JSON_HEADERS = { contentType: 'application/json', host: '127.0.0.1:9746' };
+const JSON_HEADERS = { 'content-type': 'application/json', host: '127.0.0.1:9746' };
 
 function post(body: unknown, change: Partial<AdminRequest> = {}): AdminRequest {
   const text = typeof body === 'string' ? body : JSON.stringify(body);
@@ -176,7 +176,7 @@ t.test('who may', async (t) => {
     ['a wrong token from loopback', bearer('x'), TOKEN, 403],
     ['another scheme', { ...elsewhere, headers: { ...JSON_HEADERS, authorization: `Basic ${TOKEN}` } }, TOKEN, 403],
     ['a rebound name', { headers: { ...JSON_HEADERS, host: 'evil.example:9746' } }, '', 403],
-    ['no Host at all', { headers: { contentType: 'application/json' } }, '', 403],
+    ['no Host at all', { headers: { 'content-type': 'application/json' } }, '', 403],
     ['a foreign page', { headers: { ...JSON_HEADERS, origin: 'http://evil.example' } }, '', 403],
     ['a page of nowhere', { headers: { ...JSON_HEADERS, origin: 'null' } }, '', 403],
     [
@@ -185,9 +185,9 @@ t.test('who may', async (t) => {
       '',
       403,
     ],
-    ['a form', { headers: { ...JSON_HEADERS, contentType: 'text/plain' } }, '', 415],
+    ['a form', { headers: { ...JSON_HEADERS, 'content-type': 'text/plain' } }, '', 415],
     ['no content type', { headers: { host: '127.0.0.1' } }, '', 415],
-    ['a charset', { headers: { ...JSON_HEADERS, contentType: 'Application/JSON; charset=utf-8' } }, '', 200],
+    ['a charset', { headers: { ...JSON_HEADERS, 'content-type': 'Application/JSON; charset=utf-8' } }, '', 200],
   ];
   for (const [name, change, token, status] of cases) {
     const fence = adminFence();

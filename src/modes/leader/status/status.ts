@@ -1,6 +1,7 @@
 /** The schema of a GossipRing's `status`, which only the leader writes. The CRD's schema is generated from it. */
 import { createHash } from 'node:crypto';
 import * as z from 'zod';
+import { isRecord } from '../../../base/process/json.ts';
 import { type FleetStep, STEP_KINDS } from '../../../control/adoption/manual-step.ts';
 import {
   answerSchema,
@@ -279,9 +280,7 @@ export function truncateMessage(text: string): string {
 /** Returns a digest for comparing values. It ignores the order of keys, because the API server sorts them. */
 export function digestOf(value: unknown): string {
   const sorted = (_key: string, part: unknown) =>
-    typeof part === 'object' && part !== null && !Array.isArray(part)
-      ? Object.fromEntries(Object.entries(part).sort(([a], [b]) => (a < b ? -1 : 1)))
-      : part;
+    isRecord(part) ? Object.fromEntries(Object.entries(part).sort(([a], [b]) => (a < b ? -1 : 1))) : part;
   return createHash('sha256')
     .update(JSON.stringify(value ?? {}, sorted))
     .digest('base64url')
