@@ -13,6 +13,7 @@ import {
   whyNotObserve,
 } from '../../core/policy/stage.ts';
 import type { FleetStep, ManualStep, StepOrder } from './manual-step.ts';
+import { hasReached } from './readiness/evidence.ts';
 import { isForeignMember } from './readiness/ownership.ts';
 import { objectionText, type Step } from './readiness/readiness.ts';
 import type { Situation } from './readiness/situation.ts';
@@ -201,9 +202,7 @@ export function whyManualStepNeeded(
 ): string | undefined {
   const foreignAddresses = foreignAddressesIn(evidence);
   const ours = evidence.filter((row) => isAliveOrSuspect(row) && !isForeignMember(row));
-  const isAnyThere = ours.some(
-    ({ fence }) => fence?.outcome === 'fence' && !fence.starting && STAGE_INDEX[fence.stage] >= STAGE_INDEX[to],
-  );
+  const isAnyThere = ours.some(({ fence }) => hasReached(fence, to));
   if (isAnyThere || foreignAddresses.length === 0) return undefined;
   if (wouldSeparateReleases(to, foreignAddresses, quarantine))
     return `the ring gossips with another Helm release, perhaps on purpose. To keep one ring, give both releases the same cluster setting (on pods, the annotation ringfence.dev/cluster). To separate them, set quarantine: true in both releases, run ${command}, and then advance the other release's ring in the same way`;

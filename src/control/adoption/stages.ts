@@ -206,9 +206,7 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
     starting = false;
     sinceMs = clock.now();
     const key = `${change.to} ${change.origin}`;
-    const known = changes.get(key) ?? { to: change.to, origin: change.origin, count: 0 };
-    changes.set(key, known);
-    known.count++;
+    changes.getOrInsert(key, { to: change.to, origin: change.origin, count: 0 }).count++;
     try {
       await options.apply(change.to);
     } finally {

@@ -156,11 +156,7 @@ export async function openStateFile(options: StateFileOptions): Promise<StateFil
     if (stopped) return;
     cancelRetry = clock.after(RETRY_MS, () => void write());
   };
-  const entryOf = (
-    entries: ReadonlyMap<string, StateEntry>,
-    fence: string,
-    label: Uint8Array,
-  ): StateEntry | undefined => {
+  const entryOf = (entries: ReadonlyMap<string, StateEntry>, fence: string, label: Uint8Array) => {
     const entry = entries.get(fence);
     return entry?.label === hexOf(label) ? entry : undefined;
   };
@@ -278,11 +274,8 @@ async function load(file: string): Promise<Loaded> {
 }
 
 async function renameUnreadable(file: string): Promise<void> {
-  const isFile = await lstat(file).then(
-    (stat) => stat.isFile(),
-    () => false,
-  );
-  if (isFile) await rename(file, `${file}${UNREADABLE_SUFFIX}`);
+  const stat = await lstat(file).catch(() => undefined);
+  if (stat?.isFile()) await rename(file, `${file}${UNREADABLE_SUFFIX}`);
 }
 
 /**

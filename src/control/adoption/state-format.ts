@@ -86,7 +86,7 @@ interface ParsedState {
 }
 
 /** For a field that counts as missing if it is corrupt. */
-function ifValid<Schema extends z.ZodType>(schema: Schema) {
+export function ifValid<Schema extends z.ZodType>(schema: Schema) {
   return schema.optional().catch(undefined);
 }
 

@@ -5,6 +5,7 @@ import { isAliveOrSuspect } from '../../core/gossip/members.ts';
 import type { RejectReason } from '../../core/policy/reason.ts';
 import { ringIdOf } from '../../inputs/config/resolve.ts';
 import type { Evidence } from '../adoption/readiness/evidence.ts';
+import { startedStageOf } from '../adoption/readiness/evidence.ts';
 import { isForeignMember } from '../adoption/readiness/ownership.ts';
 import { SHARED_ADDRESS_MS } from '../adoption/readiness/rejected-traffic.ts';
 import { whyUnreadable } from '../adoption/readiness/situation.ts';
@@ -135,7 +136,7 @@ function snapshotOf(
   const sendsLabel = adoption.identity.labelMode() === 'own';
 
   const isFailing = ({ address, listed, state, unlabelled, fence: other }: Evidence): boolean => {
-    const stage = other?.outcome === 'fence' && !other.starting ? other.stage : undefined;
+    const stage = startedStageOf(other);
     if (stage !== undefined && stageGapTo(stage, parts, adoption) !== undefined) return true;
     if (!listed && !guarded.has(address)) return false;
     if (sendsLabel && stage !== 'accept' && isRecent(unlabelled?.lastMs)) return true;

@@ -2,7 +2,7 @@
  * Chooses the engine for a fence's data path. Listen mode uses Node.js sockets. Transparent mode uses the Linux engine,
  * which all fences of the process share.
  */
-import { readFileSync } from 'node:fs';
+import { readOrEmpty } from '../../base/process/files.ts';
 import type { FenceConfig, ListenMode, TransparentMode } from '../../inputs/config/resolve.ts';
 import type { DataPath, FenceContext, StreamSettings, WorkerOptions } from '../../proxy/contract.ts';
 import { type Network, OWN_NETWORK } from '../../proxy/network.ts';
@@ -43,16 +43,6 @@ export interface Engines {
 
 const TRANSPARENT = /\btransparent\b["']?\s*:/;
 
-/** Synchronous, because an asynchronous read would first wait for the Node.js thread pool to start. */
-function textOf(file: string): string | undefined {
-  try {
-    return readFileSync(file, 'utf8');
-  } catch {
-    // The configuration is read again later, and the error is reported then.
-    return undefined;
-  }
-}
-
 export function createEngines(): Engines {
   let made: Promise<LinuxEngine> | undefined;
   let loading: Promise<unknown> | undefined;
@@ -67,10 +57,11 @@ export function createEngines(): Engines {
   };
   return {
     async prepare(file) {
-      const text = textOf(file);
+      // Synchronous, because an asynchronous read would first wait for the Node.js thread pool to start.
+      const text = readOrEmpty(file);
       // Guessing whether the configuration has a transparent fence is enough. An unneeded thread only costs memory, and
       // `choose` starts the thread if it is missing.
-      if (text === undefined || !TRANSPARENT.test(text)) return;
+      if (!TRANSPARENT.test(text)) return;
       // If the engine fails to load, the error is reported when the fence starts.
       void load(await engine());
     },

@@ -18,6 +18,7 @@ import {
   type Evidence,
   type FenceReport,
   gatherEvidence,
+  isMember,
   type LabelRegression,
   labelRegressionsOf,
   type ProbeReport,
@@ -215,9 +216,7 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
   const cachedSnapshot = (): EvidenceSnapshot =>
     currentSnapshot(parts.isResting?.() ? RESTING_SCAN_INTERVAL_MS : FRESH_MS);
   const step = (to: Stage, { steps, situation } = currentSnapshot()): Step => {
-    const known = steps.get(to) ?? readiness(to, situation);
-    steps.set(to, known);
-    return known;
+    return steps.getOrInsertComputed(to, () => readiness(to, situation));
   };
   const firstBlocker = (): string | undefined => {
     const next = stageAbove(parts.stage());
@@ -244,12 +243,7 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
     labelRegressions() {
       const seen = currentSnapshot();
       const { records, situation, admission } = seen;
-      seen.fallbacks ??= labelRegressionsOf(
-        records,
-        situation.evidence,
-        (address) => admission.shared(address),
-        situation,
-      );
+      seen.fallbacks ??= labelRegressionsOf(records, situation.evidence, admission.shared, situation);
       for (const { name, address, lastMs } of seen.fallbacks)
         if (name !== undefined && !regressed.has(address)) lastLabelLossMs = Math.max(lastLabelLossMs, lastMs);
       regressed = new Set(seen.fallbacks.map(({ address }) => address));
@@ -297,7 +291,7 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
     isSpare: (address) => currentSnapshot().spare.has(address),
     isIdle: (address) => currentSnapshot().idleAddresses.has(address),
     wasIdle: (address) => lastIdleMs.has(address),
-    targets: () => members({ evidence: withIdlePods(cachedSnapshot().situation) }),
+    targets: () => withIdlePods(cachedSnapshot().situation).filter(isMember),
     pingTargets() {
       if (parts.stage() === 'observe') return [];
       const { situation } = cachedSnapshot();
@@ -313,12 +307,13 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
       const blocker = firstBlocker();
       const paddings = paddedPingBytes(situation.rejected);
       return (
-        members(situation)
+        situation.evidence
+          .filter(isMember)
           .filter(({ foreignLabel, state }) => foreignLabel === undefined && mayStillBeAtAddress(state))
           .filter(({ name, address }) => name !== undefined || !dualStack.has(address))
           .filter(({ admitted, address }) => admitted && parts.wasFenceQueried(address))
           // The member's fence may have responded since the evidence was collected.
-          .map((row) => ({ ...row, fence: parts.fence(targetOf(row)) }))
+          .map((row) => ({ ...row, fence: parts.fence(row) }))
           .filter((row) => !isKnownToDropLabel(row, situation))
           .map((row) => ({
             name: row.name,
@@ -340,20 +335,12 @@ export function withIdlePods({ evidence, idle = [] }: Situation): readonly Evide
   return [...evidence, ...idle];
 }
 
-function members({ evidence }: Pick<Situation, 'evidence'>): readonly Evidence[] {
-  return evidence.filter(({ state, listed }) => state !== undefined || listed);
-}
-
 /**
  * Whether a member may still be at its address. If it died or left, the address may belong to another pod, which must
  * not be pinged.
  */
 function mayStillBeAtAddress(state: Evidence['state']): boolean {
   return state !== 'dead' && state !== 'left';
-}
-
-function targetOf({ name, address, port }: Evidence): QueriedMember {
-  return { name, address, port };
 }
 
 /**
@@ -376,7 +363,7 @@ class MemberRejections {
   }
 
   recentRejections(nowMs: number, evidence: readonly Evidence[]): RejectedFrames[] {
-    this.#addresses = new Set(members({ evidence }).map(({ address }) => address));
+    this.#addresses = new Set(evidence.filter(isMember).map(({ address }) => address));
     return this.#memory.since(nowMs - this.#parts.memory.windowMs, this.#isMember);
   }
 }

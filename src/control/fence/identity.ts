@@ -32,20 +32,7 @@ import type { FenceParts } from './parts.ts';
 import type { Probes } from './probes.ts';
 import type { UnusedPort } from './unused-port.ts';
 
-type Parts = Pick<
-  FenceParts,
-  | 'ring'
-  | 'env'
-  | 'settings'
-  | 'labels'
-  | 'proofs'
-  | 'inspection'
-  | 'context'
-  | 'counterBuffers'
-  | 'appLabel'
-  | 'app'
-  | 'rest'
->;
+type Parts = Omit<FenceParts, 'tls' | 'log' | 'firstStage' | 'rules' | 'rejections' | 'path'>;
 
 interface AdoptionParts {
   /** The ring data from the state file. */

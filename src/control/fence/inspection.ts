@@ -60,7 +60,7 @@ export interface FenceInspection {
   /** The view of the ring that is built from gossip. Undefined while inspection is off. */
   readonly gossip: GossipView | undefined;
   /** Which peers can decrypt each other's gossip. Undefined while inspection is off. */
-  readonly seals: Seals | undefined;
+  readonly seals: Pick<Seals, 'peers' | 'evictions'> | undefined;
   readonly keys: Pick<GossipKeys, 'count' | 'problem'>;
   /**
    * Whether none of the fence's keys decrypts the ring's gossip. Undefined if the fence has no keys, or if inspection

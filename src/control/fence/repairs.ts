@@ -9,10 +9,10 @@
 import { namesText } from '../../base/terminal/text.ts';
 import { isAliveOrSuspect } from '../../core/gossip/members.ts';
 import type { Contact } from '../../core/gossip/open-joins.ts';
-import { STAGE_INDEX } from '../../core/policy/stage.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
 import type { PushPullNode } from '../../core/protocol/messages.ts';
 import { ownershipLookup } from '../adoption/readiness/ownership.ts';
+import { areFarApart } from '../adoption/stage-guard.ts';
 import type { CutOffWatch } from '../identity/cut-off/cut-off.ts';
 import { createForeignRemoval } from '../identity/repair/foreign-removal.ts';
 import { createJoinRetries, type IntroductionOptions, type JoinRetries } from '../identity/repair/join-retries.ts';
@@ -250,7 +250,7 @@ function rejoinFactsOf(
       const answer =
         parts.ring.leader.fencesAt(address) ?? (env.adminPort === 0 ? undefined : await probes.queryAdmin(address));
       const ours = fencesOfRing(answer, settings.current).filter((one) => !one.starting);
-      const far = ours.find((one) => Math.abs(STAGE_INDEX[one.stage] - STAGE_INDEX[stage()]) > 1);
+      const far = ours.find((one) => areFarApart([one.stage, stage()]));
       return (
         far &&
         `that member's fence is at ${far.stage} and the local fence is at ${stage()}, so they would cut each other off; bring both fences within one stage of each other first`

@@ -8,8 +8,6 @@ import type { Bypass } from '../../core/gossip/advertised-port.ts';
 import type { PodDirectory } from '../../core/gossip/merge/pod-directory.ts';
 import type { RingPorts } from '../../core/gossip/other-ports.ts';
 import type { PeerRecord, PeerTable } from '../../core/gossip/peers.ts';
-import type { Seals } from '../../core/gossip/seals.ts';
-import type { GossipView } from '../../core/gossip/view.ts';
 import type { KnownPods } from '../../core/policy/allowances.ts';
 import type { AppModes, LearnedLabel } from '../../core/policy/learned-label.ts';
 import { STAGE_INDEX, type Stage } from '../../core/policy/stage.ts';
@@ -17,11 +15,9 @@ import { formatEndpoint } from '../../core/protocol/address.ts';
 import { hexOf } from '../../core/protocol/codec/text.ts';
 import type { FenceConfig } from '../../inputs/config/resolve.ts';
 import type { FenceTls } from '../../inputs/config/secrets/certificates.ts';
-import type { GossipKeys } from '../../inputs/config/secrets/keys.ts';
 import type { FenceAdmission } from '../../inputs/discovery/admission.ts';
 import { isWildcard } from '../../proxy/addresses.ts';
 import type { DataPath, FenceContext } from '../../proxy/contract.ts';
-import type { InspectionSkipped } from '../../proxy/inspection/queue.ts';
 import type { Evidence, LabelRegression, StaleDestination } from '../adoption/readiness/evidence.ts';
 import type { Removable, Step } from '../adoption/readiness/readiness.ts';
 import type { Situation } from '../adoption/readiness/situation.ts';
@@ -35,6 +31,7 @@ import type { MissingMember } from '../identity/missing-members.ts';
 import type { VetoedJoin } from '../identity/repair/join-retries.ts';
 import type { Rejoined } from '../identity/repair/rejoin.ts';
 import type { RecentRejections } from '../telemetry/recent-rejections.ts';
+import type { FenceInspection } from './inspection.ts';
 import type { OwnAddresses } from './own-addresses.ts';
 import type { UnusedPort } from './unused-port.ts';
 
@@ -79,26 +76,7 @@ export interface FenceState {
   /** Why the fence chose its engine (the `portable` or `linux` implementation of the data path), in one line. */
   readonly engineReason: string;
   readonly rejections: Omit<RecentRejections, 'note' | 'excerpt'>;
-  readonly inspection: {
-    /** The view of the ring that is built from gossip. Undefined while inspection is off. */
-    readonly gossip: GossipView | undefined;
-    /** Which peers can decrypt each other's gossip. Undefined while inspection is off. */
-    readonly seals: Pick<Seals, 'peers' | 'evictions'> | undefined;
-    readonly keys: Pick<GossipKeys, 'count' | 'problem'>;
-    /**
-     * Whether none of the fence's keys decrypts the ring's gossip. Undefined if the fence has no keys, or if inspection
-     * is off.
-     */
-    keysMismatch(): boolean | undefined;
-    /** When `keysMismatch` last made the fence miss a frame, or 0 if never. */
-    lastKeysMismatchMs(): number;
-    /** If the app has the wrong key, returns a peer whose gossip the fence's keys decrypt. */
-    peerWithFittingKey(): string | undefined;
-    /** Counts of the frames that were forwarded without being read. Undefined while inspection is off. */
-    skipped(): InspectionSkipped | undefined;
-    /** Inspects the queued frames of all fences of the process now, within a time limit. */
-    catchUp(): void;
-  };
+  readonly inspection: Omit<FenceInspection, 'payload' | 'queues' | 'inspect' | 'rules' | 'start' | 'stop'>;
   readonly tls: Pick<FenceTls, 'notAfterMs' | 'problem'>;
   readonly adoption: {
     readonly machine: StageMachine;

@@ -158,11 +158,6 @@ export function createForeignMemberWatch({
     for (const { member, address, label, atMs } of fleet.fencedMembers())
       foreignMembers.guarded(member, address, label, atMs);
   };
-  let running: Promise<void> | undefined;
-  return () => {
-    running ??= probeMembers().finally(() => {
-      running = undefined;
-    });
-    return running;
-  };
+  const once = createSingleFlight<void>();
+  return () => once('', probeMembers);
 }

@@ -523,7 +523,7 @@ export function isOfRing({ cluster, label }: AnsweredFence, ring: OwnRing): bool
   // its label from its app never relies on the label either. Another ring may have copied that label, and only gateways
   // have a leader that detects shared labels.
   const goesByLabel = !ring.isLabelShared && !ring.takesAppLabel;
-  return cluster === ringIdOf(ring) || (goesByLabel && label === Buffer.from(ring.label).toString('hex'));
+  return cluster === ringIdOf(ring) || (goesByLabel && label === hexOf(ring.label));
 }
 
 /** Returns the ring's fences in a response. Empty if no fence responded. */
@@ -616,7 +616,8 @@ export function createAdminClient({
       };
       const unknown = (problem: FenceProblem) => settle({ outcome: 'unknown', problem });
       const cancelTimeout = clock.after(timeoutMs, () => unknown('timeout'));
-      const fail = (error: NodeJS.ErrnoException) => settle(answerOfError(error));
+      const fail = ({ code = '' }: NodeJS.ErrnoException) =>
+        code === 'ECONNREFUSED' ? settle({ outcome: 'none' }) : unknown(problemOf(code));
       socket.on('error', fail);
       // Build the HTTP request only once connected. Most members have no fence yet and refuse the connection. Building
       // a request for each of them would cost more than the connection attempt itself.
@@ -664,12 +665,6 @@ function receiveAnswer(
   );
   // The response was truncated.
   response.on('error', () => unknown('http_error'));
-}
-
-function answerOfError(error: NodeJS.ErrnoException): AdminAnswer {
-  const { code = '' } = error;
-  if (code === 'ECONNREFUSED') return { outcome: 'none' };
-  return { outcome: 'unknown', problem: problemOf(code) };
 }
 
 function problemOf(code: string): FenceProblem {

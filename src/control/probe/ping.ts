@@ -1,6 +1,7 @@
 /**
  * Sends memberlist pings to other members over UDP and TCP, with the fence's label, transport, keys and certificates.
  */
+
 import { randomInt } from 'node:crypto';
 import type { Socket as DatagramSocket, RemoteInfo } from 'node:dgram';
 import { isIPv6 } from 'node:net';
@@ -21,7 +22,7 @@ import { MESSAGE_TYPE } from '../../core/protocol/message-type.ts';
 import { decodeMessage, decompressStream, encodeFencePing, type FencePing } from '../../core/protocol/messages.ts';
 import { decodePacket } from '../../core/protocol/packet.ts';
 import type { FenceConfig } from '../../inputs/config/resolve.ts';
-import { endpointOf } from '../../proxy/addresses.ts';
+import { endpointOf, isWildcard } from '../../proxy/addresses.ts';
 import { appSeals, keyOfRing, noteSealOfMember } from '../../proxy/app.ts';
 import type { Endpoint, FenceContext, StreamSettings } from '../../proxy/contract.ts';
 import type { Network } from '../../proxy/network.ts';
@@ -60,7 +61,8 @@ export interface PingerOptions {
  */
 export function createPinger(options: PingerOptions): Pinger {
   const { config, context, streams, clock, network } = options;
-  const localAddress = config.mode.kind === 'listen' ? concrete(config.mode.listen.address) : undefined;
+  const { mode } = config;
+  const localAddress = mode.kind === 'listen' && !isWildcard(mode.listen.address) ? mode.listen.address : undefined;
   // In transparent mode, a response from the gossip port passes through the fence's own proxy, which may strip the
   // cluster label.
   const seesLabel = ({ port }: ProbeTarget) => config.mode.kind === 'listen' || port !== config.mode.port;
@@ -86,7 +88,6 @@ export function createPinger(options: PingerOptions): Pinger {
         openSocket,
         frames,
         localAddress,
-        nextSeqNo,
         seesLabel,
         sent(target) {
           const address = seesLabel(target) ? undefined : parseAddress(target.address);
@@ -137,11 +138,6 @@ function keepPorts(network: Network): OpenSocket {
 
 function nextSeqNo(): number {
   return randomInt(1, SEQ_NO_END);
-}
-
-/** Returns undefined for a wildcard address. */
-function concrete(address: string): string | undefined {
-  return address === '0.0.0.0' || address === '::' ? undefined : address;
 }
 
 /**
@@ -283,7 +279,6 @@ interface PacketPingsOptions {
   readonly frames: PingFrames;
   /** The address to bind to, used only for peers in the same address family. If undefined, the system chooses. */
   readonly localAddress: string | undefined;
-  nextSeqNo(): number;
   /** Called before a datagram is sent. */
   sent(target: ProbeTarget): void;
   /** Whether the target's responses reach us with their label intact. */
@@ -312,7 +307,7 @@ interface Waiting {
  * needs it. Each ping has a random sequence number, so a late response cannot match a later ping.
  */
 function createPacketPings(options: PacketPingsOptions): PacketPings {
-  const { clock, openSocket, frames, localAddress, nextSeqNo, sent, seesLabel } = options;
+  const { clock, openSocket, frames, localAddress, sent, seesLabel } = options;
   const sockets = new Map<4 | 6, DatagramSocket | undefined>();
   const waiting = new Map<string, Waiting>();
   let closed = false;

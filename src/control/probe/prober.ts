@@ -4,6 +4,7 @@
  */
 
 import type { Clock } from '../../base/process/clock.ts';
+import { endpointKey } from '../../core/gossip/gossip.ts';
 import type { LabelMode } from '../../core/policy/stage.ts';
 import type { ProbeLeg, ProbeReport } from '../adoption/readiness/evidence.ts';
 import { type Candidate, ProbeRotation } from './rotation.ts';
@@ -148,10 +149,6 @@ function answers(leg: ProbeLeg | undefined): boolean {
   return leg === undefined || (leg.answeredMs > 0 && leg.silentSinceMs === 0);
 }
 
-function keyOf(address: string, port: number): string {
-  return `${address} ${port}`;
-}
-
 /** Creates the prober, which pings the members periodically. It keeps at most ROUND_TARGETS_MAX reports. */
 export function createProber({
   clock,
@@ -168,7 +165,7 @@ export function createProber({
   let entries = new Map<string, Entry>();
   let round: PingRound | undefined;
   const turns = new ProbeRotation();
-  /** The address and port (`keyOf`) of each member that was selected for a ping in this round. */
+  /** The address and port (`endpointKey`) of each member that was selected for a ping in this round. */
   let chosen: ReadonlySet<string> = new Set();
 
   const mayAsk = (entry: Entry): boolean =>
@@ -189,7 +186,7 @@ export function createProber({
     }
     const kept = new Map<string, Entry>();
     for (const { target, names } of given) {
-      const key = keyOf(target.address, target.port);
+      const key = endpointKey(target.address, target.port);
       const known = entries.get(key);
       // Results for a different member at the same address do not apply to this one.
       const entry = known !== undefined && sameNames(known.names, names) ? known : undefined;
@@ -229,7 +226,7 @@ export function createProber({
     ping: PingRound['stream'],
   ): Promise<void> => {
     if (isGone(target)) return;
-    const entry = entries.get(keyOf(target.address, target.port));
+    const entry = entries.get(endpointKey(target.address, target.port));
     const askedMs = clock.now();
     const { name = '', address, port, paddedBytes = 0 } = target;
     const result = await share(`${leg} ${leg === 'padded' ? paddedBytes : 0} ${address} ${port} ${name}`, async () => {
@@ -238,7 +235,7 @@ export function createProber({
       return first.outcome === 'silent' && !isGone(target) ? ping(target) : first;
     });
     const before = entry?.[leg];
-    if (result.outcome === 'unable') turns.repeat(keyOf(address, port));
+    if (result.outcome === 'unable') turns.repeat(endpointKey(address, port));
     if (entry === undefined || before === undefined || result.outcome === 'unable') return;
     entry[leg] = legAfter(before, askedMs, clock.now(), result);
     if (answers(before) !== answers(entry[leg])) onChange?.();
@@ -254,7 +251,7 @@ export function createProber({
       packet === undefined ? undefined : ask(unpadded, 'packet', packet),
       ask(unpadded, 'stream', stream),
     ]);
-    const entry = entries.get(keyOf(target.address, target.port));
+    const entry = entries.get(endpointKey(target.address, target.port));
     if (entry === undefined) return;
     // An unanswered padded ping indicates lost fragments only if the member responds to small datagrams.
     if (packet !== undefined && entry.padded !== undefined && entry.packet?.silentSinceMs === 0)
@@ -270,7 +267,7 @@ export function createProber({
     inFlightMax: PROBES_IN_FLIGHT_MAX,
     begin,
     async visit(target) {
-      if (chosen.has(keyOf(target.address, target.port))) await visit(target, round);
+      if (chosen.has(endpointKey(target.address, target.port))) await visit(target, round);
       else if (round?.packet !== undefined) await ask(target, 'packet', round.packet);
     },
     end: endRound,
@@ -278,7 +275,7 @@ export function createProber({
 
   return {
     report({ name, address, port }) {
-      const entry = entries.get(keyOf(address, port));
+      const entry = entries.get(endpointKey(address, port));
       // Check the name too, because another member may have taken over the address since the round began.
       if (entry === undefined || !entry.names.has(name)) return undefined;
       if ((entry.packet ?? NEVER_ASKED).askedMs + entry.stream.askedMs === 0) return undefined;
@@ -315,7 +312,7 @@ interface Given {
 function distinct(targets: readonly ProbeTarget[]): readonly Given[] {
   const byKey = new Map<string, Given>();
   for (const target of targets) {
-    const key = keyOf(target.address, target.port);
+    const key = endpointKey(target.address, target.port);
     const known = byKey.get(key);
     if (known === undefined && byKey.size === ROUND_TARGETS_MAX) continue;
     const names = (known?.names ?? new Set()).add(target.name);

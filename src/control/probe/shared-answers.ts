@@ -59,13 +59,7 @@ function keep<Value>(kept: Map<string, Value>, key: string, value: Value): void 
 /** Deduplicates concurrent requests: while a request for `key` is in flight, further callers get the same result. */
 export function createSingleFlight<Answer>(): (key: string, ask: () => Promise<Answer>) => Promise<Answer> {
   const open = new Map<string, Promise<Answer>>();
-  return (key, ask) => {
-    const known = open.get(key);
-    if (known !== undefined) return known;
-    const answer = ask().finally(() => open.delete(key));
-    open.set(key, answer);
-    return answer;
-  };
+  return (key, ask) => open.getOrInsertComputed(key, () => ask().finally(() => open.delete(key)));
 }
 
 /** A response is slow if it takes this much longer than the fastest response to the same request. */
@@ -96,13 +90,6 @@ export function createPacedShare(clock: Clock): Share {
   const once = createSingleFlight<unknown>();
   const pauses = new Map<string, Promise<unknown>>();
   const fastest = new Map<string, number>();
-  const pause = (key: string, ms: number): void => {
-    const over = sleep(clock, ms);
-    pauses.set(
-      key,
-      over.then(() => pauses.delete(key)),
-    );
-  };
   return (key, ask, isReply) =>
     // The cast below is safe, because requests with the same key have the same result type.
     once(key, async () => {
@@ -115,7 +102,12 @@ export function createPacedShare(clock: Clock): Share {
       // time.
       if (isReply?.(answer) ?? true) keep(fastest, key, fastestMs);
       const delayMs = tookMs - fastestMs;
-      if (delayMs > SLOW_ANSWER_MS) pause(key, Math.min(PAUSE_FACTOR * delayMs, REPEAT_DELAY_MAX_MS));
+      if (delayMs > SLOW_ANSWER_MS) {
+        const pause = sleep(clock, Math.min(PAUSE_FACTOR * delayMs, REPEAT_DELAY_MAX_MS)).then(() =>
+          pauses.delete(key),
+        );
+        pauses.set(key, pause);
+      }
       return answer;
     }) as ReturnType<typeof ask>;
 }

@@ -95,11 +95,9 @@ function mergeObjections(steps: readonly FenceStep[]): readonly RingObjection[] 
   const objections = new Map<string, { objection: Objection; readonly fences: string[] }>();
   for (const { fence, against } of steps) {
     for (const objection of against) {
-      const key = objectionKey(objection);
-      const known = objections.get(key) ?? { objection, fences: [] };
+      const known = objections.getOrInsert(objectionKey(objection), { objection, fences: [] });
       if (objection.cuts && !known.objection.cuts) known.objection = objection;
       if (!known.fences.includes(fence)) known.fences.push(fence);
-      objections.set(key, known);
     }
   }
   return [...objections.values()].sort(

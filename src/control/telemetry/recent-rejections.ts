@@ -79,21 +79,17 @@ export interface RecentRejections {
   skippedCount(): number;
 }
 
-/** A rate limiter that allows `max` events per second, and counts the rest. */
+/** Allows REJECTIONS_PER_SECOND_MAX events per second, and counts the rest. */
 class RateGate {
-  readonly #max: number;
   #startMs = Number.NEGATIVE_INFINITY;
   #count = 0;
   refused = 0;
-  constructor(max: number) {
-    this.#max = max;
-  }
   admits(nowMs: number): boolean {
     if (nowMs - this.#startMs >= 1_000) {
       this.#startMs = nowMs;
       this.#count = 0;
     }
-    if (++this.#count <= this.#max) return true;
+    if (++this.#count <= REJECTIONS_PER_SECOND_MAX) return true;
     this.refused++;
     return false;
   }
@@ -111,7 +107,7 @@ export function createRecentRejections({ windowMs }: { readonly windowMs: number
    */
   const rowOf = new BoundedTable<string>(REJECTION_ROWS_MAX);
   const foreignTraffic = new ForeignTrafficCounts();
-  const rate = new RateGate(REJECTIONS_PER_SECOND_MAX);
+  const rate = new RateGate();
   const withinMemory = <Row extends { readonly lastMs: number }>(table: BoundedTable<Row>, nowMs: number): Row[] =>
     table.values().filter(({ lastMs }) => nowMs - lastMs <= windowMs);
   return {

@@ -1,7 +1,3 @@
-/**
- * Derives two inputs of the allowlist from the member table. One lists the addresses that several members share. The
- * other lists the addresses at which every member has a disallowed name.
- */
 import { createIdentity, type IdentityRules } from '../policy/admission.ts';
 import { tupleKey } from './gossip.ts';
 import type { Members } from './members.ts';
@@ -54,11 +50,8 @@ export function trackAddressRules(
     madeMs = nowMs;
     const isForeign = (key: string): boolean => merge.foreignLabel(key, nowMs) !== undefined;
     const { outsideName } = createIdentity({ cidrs: [], names: identity().names });
-    const made = {
-      misnamed: misnamed(members, outsideName),
-      shared: shared(members, foreign, isForeign),
-    };
-    if (!same(made.misnamed, rules.misnamed) || !same(made.shared, rules.shared)) rules = made;
+    const made = { misnamed: misnamed(members, outsideName), shared: shared(members, foreign, isForeign) };
+    if (JSON.stringify(made) !== JSON.stringify(rules)) rules = made;
     return rules;
   };
 }
@@ -95,11 +88,5 @@ function shared(members: Members, foreign: ForeignTable, isForeign: (key: string
 }
 
 function add(ports: Map<string, Set<number>>, { address, port }: { readonly address: string; readonly port: number }) {
-  const known = ports.get(address);
-  if (known === undefined) ports.set(address, new Set([port]));
-  else known.add(port);
-}
-
-function same(a: readonly string[], b: readonly string[]): boolean {
-  return a.length === b.length && a.every((address, i) => address === b[i]);
+  ports.getOrInsert(address, new Set()).add(port);
 }

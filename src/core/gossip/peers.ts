@@ -119,17 +119,15 @@ export function createPeerTable(buffer: ArrayBufferLike, options: PeerTableOptio
   const { peers, windowMs, foreignMs } = options;
   const records = new Records(buffer, slotsFor(peers), { windowMs, foreignMs });
   const handle = (address: Uint8Array, port: number) => new PeerHandle(records, options, address, port);
+  const timeOf = (address: Uint8Array, field: typeof FIELD.own | typeof FIELD.heard): number => {
+    const slot = records.find(new RecordRef(address, 0));
+    return slot < 0 ? 0 : records.time(slot, field);
+  };
   return {
     handle,
     recall: (address, nowMs) => memoryOf(handle(address, 0).memory(nowMs)),
-    ownLabelMs(address) {
-      const slot = records.find(new RecordRef(address, 0));
-      return slot < 0 ? 0 : records.time(slot, FIELD.own);
-    },
-    heardMs(address) {
-      const slot = records.find(new RecordRef(address, 0));
-      return slot < 0 ? 0 : records.time(slot, FIELD.heard);
-    },
+    ownLabelMs: (address) => timeOf(address, FIELD.own),
+    heardMs: (address) => timeOf(address, FIELD.heard),
     learn: (address, evidence, nowMs) => handle(address, 0).learn(evidence, nowMs),
     restore(address, ownMs, nowMs) {
       const slot = records.open(new RecordRef(address, 0), nowMs, 'member');

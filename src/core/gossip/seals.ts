@@ -139,7 +139,7 @@ export function createSeals({ peers: limit, windowMs, onApart }: SealsOptions): 
     },
     peers(nowMs) {
       table.prune(({ lastMs }) => nowMs - lastMs > windowMs);
-      return [...table.values()].map((evidence) => viewOf(evidence, nowMs, windowMs));
+      return table.values().map((evidence) => viewOf(evidence, nowMs, windowMs));
     },
     evictions: () => table.evictions,
   };

@@ -403,16 +403,17 @@ export class GossipView {
   /** Called after the last row of a push/pull. */
   tableRead(source: FrameSource, { header: { join, nodes }, names, listsPeer = false }: ReadTable): void {
     this.openJoins.tableRead(source);
-    if (isOwnGossip(source)) this.indirectJoins.table(source, join, names, listsPeer);
-    if (isOwnGossip(source) && isFromPeer(source)) this.#secondAddresses.table(source, names, listsPeer);
-    if (isOwnGossip(source)) this.wrongAddresses.table(source, names);
-    if (isOwnGossip(source) && !isFromPeer(source) && names.length === nodes) {
+    if (!isOwnGossip(source)) return;
+    this.indirectJoins.table(source, join, names, listsPeer);
+    if (isFromPeer(source)) this.#secondAddresses.table(source, names, listsPeer);
+    this.wrongAddresses.table(source, names);
+    if (!isFromPeer(source) && names.length === nodes) {
       this.#failures.appTable(names, source.atMs);
       this.#namesInApp = new Set(names);
     }
     // The push/pull that starts a join lists little more than the joining member, so it does not count as a complete
     // table of the ring.
-    if (!isOwnGossip(source) || (join && !source.answer)) return;
+    if (join && !source.answer) return;
     this.#tableMs = source.atMs;
     if (!isFromPeer(source) || !source.answer) return;
     const { peer, atMs } = source;
@@ -558,7 +559,7 @@ export class GossipView {
 
   instances(nowMs: number): { readonly keys: KvKey[]; readonly instances: KvInstance[] } {
     this.#prune(nowMs);
-    return { keys: [...this.#instances.keys()], instances: [...this.#instances.all()] };
+    return { keys: this.#instances.keys(), instances: this.#instances.all() };
   }
 
   partitionRings(): GossipedPartitionRing[] {

@@ -32,13 +32,7 @@ export function withWrongAddress<One extends Instance>(
     members.filter(isAliveOrSuspect).flatMap(({ address }) => (isHostLocal(address) ? [] : address)),
   );
   const hostLocal = hosts.size > 1 ? running.filter(({ ip = '' }) => isHostLocal(ip)) : [];
-  const byAddress = new Map<string, One[]>();
-  for (const instance of running) {
-    const key = JSON.stringify([instance.key, instance.address]);
-    const others = byAddress.get(key);
-    if (others === undefined) byAddress.set(key, [instance]);
-    else others.push(instance);
-  }
+  const byAddress = Map.groupBy(running, ({ key, address }) => JSON.stringify([key, address]));
   return new Set([...hostLocal, ...running.filter(leadsHere), ...[...byAddress.values()].flatMap(concurrent)]);
 }
 

@@ -173,12 +173,7 @@ export function createGateway(options: GatewayOptions): Gateway {
     const plan = (pod: Pod, origin: PodOrigin): CachedMember => {
       const namespaceAnnotations = annotations.get(pod.namespace) ?? NO_ANNOTATIONS;
       const known = membersByUid.get(pod.uid);
-      const facts = {
-        pod,
-        origin: withSiblingPorts(pod, origin, known?.origin),
-        namespaceAnnotations,
-        isOff,
-      };
+      const facts = { pod, origin: withSiblingPorts(pod, origin, known?.origin), namespaceAnnotations, isOff };
       return planMember(facts, specs, options, movedPods, known);
     };
     const rules = { settings: options.settings(), plan, appNamings, otherGateways, ringNames };
@@ -382,15 +377,13 @@ function sharedPlan(plan: PodPlan): PodPlan {
  */
 function createSpecLookup({ specs = {} }: ClusterSnapshot): SpecOf {
   const read = new Map<string, ReturnType<SpecOf>>();
-  return (ring) => {
-    if (!read.has(ring)) {
+  return (ring) =>
+    read.getOrInsertComputed(ring, () => {
       const name = objectNameOf(ring);
       const fields = fieldsOf(Object.hasOwn(specs, name) ? specs[name] : undefined);
       const spec = readRingSpec(withoutLabels(fields));
-      read.set(ring, { ...('settings' in spec && spec.settings), ...readRingLabels(fields) });
-    }
-    return read.get(ring);
-  };
+      return { ...('settings' in spec && spec.settings), ...readRingLabels(fields) };
+    });
 }
 
 function isMissingAddress({ addresses, finished, hostNetwork }: Pod): boolean {

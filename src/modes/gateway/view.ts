@@ -2,6 +2,7 @@
 
 import type { GatewayState, LocalPodState } from '../../control/telemetry/gateway-state.ts';
 import { escapeText } from '../../core/protocol/codec/text.ts';
+import { ringIdOf } from '../../inputs/config/resolve.ts';
 import type { ReleasePods } from '../../inputs/kubernetes/release-pods.ts';
 import type { Watch } from '../../inputs/kubernetes/watch.ts';
 import type { Gateway } from './gateway.ts';
@@ -9,15 +10,10 @@ import type { LocalPod } from './guard/pod-reconciler.ts';
 import { qualifiedName } from './members/survey.ts';
 import type { PodIndex } from './watch/pod-index.ts';
 
-interface ViewOptions {
-  readonly node: string;
-  readonly namespace?: string | undefined;
-  readonly whyUnconfined?: string | undefined;
+interface ViewOptions
+  extends Pick<GatewayState, 'node' | 'namespace' | 'whyUnconfined' | 'isOff' | 'cluster' | 'leaderContactMs'> {
   readonly gateway: Pick<Gateway, 'pods' | 'unfencedPorts' | 'isRetired'>;
   readonly podIndex: Pick<PodIndex, 'hasSynced' | 'doubts' | 'peerText' | 'podAt' | 'podsOf'>;
-  readonly isOff: GatewayState['isOff'];
-  readonly cluster: GatewayState['cluster'];
-  readonly leaderContactMs: GatewayState['leaderContactMs'];
   /** Describes the pod at an address, for pods that the gateway has not selected for fencing (unselected-pods.ts). */
   readonly unselectedAt?: (address: string) => string | undefined;
   readonly releasePods?: ReleasePods;
@@ -26,31 +22,19 @@ interface ViewOptions {
   readonly watches: readonly Pick<Watch<unknown>, 'lastAnswerMs' | 'problem'>[];
 }
 
-export function createGatewayView({
-  node,
-  namespace,
-  whyUnconfined,
-  gateway,
-  podIndex,
-  isOff,
-  cluster,
-  leaderContactMs,
-  unselectedAt,
-  releasePods,
-  hasSelector = false,
-  watches,
-}: ViewOptions): GatewayState {
+export function createGatewayView(options: ViewOptions): GatewayState {
+  const { gateway, podIndex, unselectedAt, releasePods, hasSelector = false, watches } = options;
   return {
-    node: escapeText(node),
-    namespace,
-    whyUnconfined,
+    node: escapeText(options.node),
+    namespace: options.namespace,
+    whyUnconfined: options.whyUnconfined,
     pods: () => gateway.pods().map(podState),
     addressesOf: (fence) =>
       gateway.pods().find(({ plan }) => plan.fences.some(({ name }) => name === fence))?.pod.addresses ?? [],
     unfencedPorts: () =>
       gateway.unfencedPorts().map((one) => ({
         ...one,
-        ring: escapeRingName(one.ring),
+        ring: ringIdOf({ cluster: one.ring }),
         pod: escapeText(one.pod, TEXT_MAX_BYTES),
       })),
     apiServer() {
@@ -62,10 +46,10 @@ export function createGatewayView({
       };
     },
     isRetired: gateway.isRetired,
-    isOff,
-    cluster,
-    leaderContactMs,
-    doubts: () => new Map([...podIndex.doubts()].map(([cluster, doubt]) => [escapeRingName(cluster), doubt])),
+    isOff: options.isOff,
+    cluster: options.cluster,
+    leaderContactMs: options.leaderContactMs,
+    doubts: () => new Map([...podIndex.doubts()].map(([cluster, doubt]) => [ringIdOf({ cluster }), doubt])),
     // Looking up a pod that the gateway has not selected takes a request to the API server. Anyone can make a fence
     // reject traffic, so do not look up the senders of rejected traffic. For those senders, `about.unlisted` is always
     // defined. Look up only the members that block a stage change.
@@ -80,10 +64,6 @@ export function createGatewayView({
 
 const TEXT_MAX_BYTES = 500;
 
-function escapeRingName(cluster: string): string {
-  return escapeText(cluster, Buffer.byteLength(cluster));
-}
-
 function podState({ pod, plan, pendingSettings, isPortTaken, why, otherPorts }: LocalPod): LocalPodState {
   const expectsFence = plan.fences.length > 0 && !isPortTaken;
   const state = why === undefined ? 'fenced' : expectsFence ? 'waiting' : 'alone';
@@ -93,11 +73,11 @@ function podState({ pod, plan, pendingSettings, isPortTaken, why, otherPorts }: 
   return {
     name: escapeText(qualifiedName(pod), TEXT_MAX_BYTES),
     state,
-    rings: (plan.rings ?? []).map(({ cluster }) => escapeRingName(cluster)),
+    rings: (plan.rings ?? []).map(ringIdOf),
     why: why === undefined ? undefined : escapeText(why, TEXT_MAX_BYTES),
     faults: [...misconfiguration, ...(pendingSettings === undefined ? [] : [pendingSettings]), ...plan.warnings].map(
       (fault) => escapeText(fault, TEXT_MAX_BYTES),
     ),
-    ...(otherPorts && { otherPorts: { ...otherPorts, ring: escapeRingName(otherPorts.ring) } }),
+    ...(otherPorts && { otherPorts: { ...otherPorts, ring: ringIdOf({ cluster: otherPorts.ring }) } }),
   };
 }

@@ -3,7 +3,6 @@
  * for each peer, pings that carry the cluster label, and other fences. No I/O.
  */
 
-import { endpointKey } from '../../../core/gossip/gossip.ts';
 import {
   type GossipSigns,
   hasVanished,
@@ -14,6 +13,7 @@ import {
 import type { PeerRecord } from '../../../core/gossip/peers.ts';
 import { type Admission, isLabelProofAt } from '../../../core/policy/admission.ts';
 import type { Stage } from '../../../core/policy/stage.ts';
+import { isBelow } from '../../../core/policy/stage.ts';
 
 /** A member's responses to labelled pings over one protocol, UDP or TCP. A time of 0 means never. */
 export interface ProbeLeg {
@@ -111,6 +111,17 @@ export type FenceReport =
 /** Returns the stage of a member's fence for use in reports. Undefined if it is unknown or outdated. */
 export function currentStageOf(fence: FenceReport | undefined): Stage | undefined {
   return fence?.outcome === 'fence' && !fence.isOutdated ? fence.stage : undefined;
+}
+
+/** Returns the stage that a member's fence last reported. Undefined if there is no such fence, or if it is starting. */
+export function startedStageOf(fence: FenceReport | undefined): Stage | undefined {
+  return fence?.outcome === 'fence' && !fence.starting ? fence.stage : undefined;
+}
+
+/** Whether a member's fence last reported `stage` or a higher one. */
+export function hasReached(fence: FenceReport | undefined, stage: Stage): boolean {
+  const reported = startedStageOf(fence);
+  return reported !== undefined && !isBelow(reported, stage);
 }
 
 /** Whether our own fence has changed stage since the member's fence last responded. */
@@ -275,6 +286,11 @@ function isPermanentlyGone(
   return state === 'dead' || hasVanished(member, tableMs);
 }
 
+/** Whether gossip or DNS lists the peer. The other rows are addresses that only sent unlabelled frames. */
+export function isMember({ state, listed }: Evidence): boolean {
+  return state !== undefined || listed;
+}
+
 function evidenceOf(
   sources: EvidenceSources,
   target: QueriedMember,
@@ -339,13 +355,9 @@ function ownAnswerMs(probe: ProbeReport | undefined): number {
 
 /** Returns the addresses that have several members on different ports. */
 function sharedAddresses(members: readonly MemberView[]): Set<string> {
-  const endpoints = new Map<string, string>();
+  const ports = new Map<string, number>();
   const shared = new Set<string>();
-  for (const { address, port } of members) {
-    const key = endpointKey(address, port);
-    if ((endpoints.get(address) ?? key) !== key) shared.add(address);
-    endpoints.set(address, key);
-  }
+  for (const { address, port } of members) if (ports.getOrInsert(address, port) !== port) shared.add(address);
   return shared;
 }
 

@@ -6,8 +6,9 @@
  * rarely sends. A fully fenced ring cannot have such a sender: no other address is allowed, and at `label` or higher
  * every fence labels its app's frames.
  */
-import { STAGE_INDEX } from '../../../core/policy/stage.ts';
+
 import type { Evidence } from './evidence.ts';
+import { hasReached, startedStageOf } from './evidence.ts';
 import { isForeignMember } from './ownership.ts';
 import type { Situation } from './situation.ts';
 
@@ -30,9 +31,7 @@ export function isFullyFenced({ admitsOnlyPods = false, inspects, evidence }: Si
 
 function isFencedPod(row: Evidence): boolean {
   const { state, listed, ambiguous, fence } = row;
-  return (
-    state === 'alive' && listed && !ambiguous && !isForeignMember(row) && fence?.outcome === 'fence' && !fence.starting
-  );
+  return state === 'alive' && listed && !ambiguous && !isForeignMember(row) && startedStageOf(fence) !== undefined;
 }
 
 /**
@@ -53,8 +52,7 @@ export function labellingSince(
 ): ReadonlyMap<string, number> {
   const since = new Map<string, number>();
   for (const { address, fence } of evidence) {
-    if (fence?.outcome === 'fence' && !fence.starting && STAGE_INDEX[fence.stage] >= STAGE_INDEX.label)
-      since.set(address, before?.get(address) ?? fence.atMs);
+    if (fence !== undefined && hasReached(fence, 'label')) since.set(address, before?.get(address) ?? fence.atMs);
   }
   return since;
 }

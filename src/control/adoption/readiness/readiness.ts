@@ -10,6 +10,7 @@ import { endpointKey } from '../../../core/gossip/gossip.ts';
 import { isAliveOrSuspect } from '../../../core/gossip/members.ts';
 import { replacesAppLabel } from '../../../core/policy/learned-label.ts';
 import {
+  isBelow,
   type LabelModes,
   needsTranslation,
   STAGE_INDEX,
@@ -17,7 +18,7 @@ import {
   wireLabelMode,
 } from '../../../core/policy/stage.ts';
 import { escapeText } from '../../../core/protocol/codec/text.ts';
-import { type Evidence, hasOutdatedFence, type ProbeLeg } from './evidence.ts';
+import { type Evidence, hasOutdatedFence, hasReached, isMember, type ProbeLeg, startedStageOf } from './evidence.ts';
 import { isBeforeLabelling, isFullyFenced, QUIET_MS, withoutEarlierFrames } from './fully-fenced.ts';
 import { canJoinAt, isWithinOneStage, unusedFenceOf } from './idle.ts';
 import { joinText } from './joins.ts';
@@ -157,10 +158,8 @@ export function readiness(to: Stage, situation: Situation): Step {
   if (followedStages !== undefined) return stepOfUnusedFence(to, followedStages);
   const superseded = supersededRows(evidence);
   const ours = evidence.filter((row) => !isForeignMember(row) && !superseded.has(row));
-  const up = STAGE_INDEX[to] > STAGE_INDEX[stage];
-  const steps = UPPER_STAGES.filter(
-    (step) => STAGE_INDEX[step] > STAGE_INDEX[stage] && STAGE_INDEX[step] <= STAGE_INDEX[to],
-  );
+  const up = isBelow(stage, to);
+  const steps = UPPER_STAGES.filter((step) => isBelow(stage, step) && !isBelow(to, step));
   const rows = up
     ? [
         ...bypassObjections(ours, situation),
@@ -193,18 +192,11 @@ export function readiness(to: Stage, situation: Situation): Step {
  */
 function stepOfUnusedFence(to: Stage, ringStages: readonly Stage[]): Step {
   const far = ringStages.find((stage) => !isWithinOneStage(stage, to));
-  const against: Objection[] = [];
-  if (ringStages.length === 0)
-    against.push(
-      missingEvidence(
-        'members_unknown',
-        "the app does not gossip, and this fence does not know the ring's stage yet. It must first find the fence of a member that does gossip",
-      ),
-    );
-  if (far !== undefined)
-    against.push(
-      missingEvidence('members_unknown', `another fence of the ring is at ${far}, more than one stage from ${to}`),
-    );
+  const text =
+    far === undefined
+      ? "the app does not gossip, and this fence does not know the ring's stage yet. It must first find the fence of a member that does gossip"
+      : `another fence of the ring is at ${far}, more than one stage from ${to}`;
+  const against = ringStages.length === 0 || far !== undefined ? [missingEvidence('members_unknown', text)] : [];
   return { to, readiness: verdictOf(against), against, againstTotal: against.length, notes: [] };
 }
 
@@ -219,16 +211,8 @@ function bypassObjections(ours: readonly Evidence[], { whyBypassed }: Situation)
     .filter(({ fence }) => fence?.outcome !== 'none' && fence?.isBypassed)
     .map((row) => objectionTo(row, 'fence_bypassed', true, text));
   if (whyBypassed === undefined) return ofMembers;
-  return [
-    {
-      ...missingEvidence(
-        'fence_bypassed',
-        `the local app: its outbound gossip bypasses the fence, because ${whyBypassed}`,
-      ),
-      cuts: true,
-    },
-    ...ofMembers,
-  ];
+  const ofApp = `the local app: its outbound gossip bypasses the fence, because ${whyBypassed}`;
+  return [certainHarm('fence_bypassed', ofApp), ...ofMembers];
 }
 
 /**
@@ -277,11 +261,8 @@ function verdictOf(against: readonly Objection[]): Readiness {
 
 /** Removes duplicates, because the checks for two stages can report the same problem with a member. */
 function distinct(rows: readonly Objection[]): Objection[] {
-  return [
-    ...new Map(
-      rows.map((row) => [JSON.stringify([row.code, row.name, row.address, row.port, row.text]), row]),
-    ).values(),
-  ];
+  const keyOf = ({ code, name, address, port, text }: Objection) => JSON.stringify([code, name, address, port, text]);
+  return [...new Map(rows.map((row) => [keyOf(row), row])).values()];
 }
 
 /** A member with an unexpected name blocks a stage change like any other, but the user may want to cut it off. */
@@ -304,26 +285,27 @@ function missingEvidence(code: ObjectionCode, text: string): Objection {
   return { code, cuts: false, name: undefined, address: undefined, port: undefined, text };
 }
 
+function certainHarm(code: ObjectionCode, text: string): Objection {
+  return { ...missingEvidence(code, text), cuts: true };
+}
+
 const CONFIGURED_MODES_TEXT =
   'the app sets the cluster label itself, but the configuration has app.takes: none or wire: none. Remove that setting';
 
 function ringObjections(steps: readonly Stage[], situation: Situation): Objection[] {
   const { nowMs, windowMs, watchedSinceMs } = situation;
   const rows = memberTableObjections(situation);
-  const mismatch = appLabelMismatch(situation.appLabel, situation.labelModes.sends);
-  if (steps.includes('accept') && mismatch !== undefined)
-    rows.push({ ...missingEvidence('app_label', mismatch), cuts: true });
-  else if (steps.includes('accept') && needsTranslation(situation.labelModes))
-    rows.push({ ...missingEvidence('app_label', CONFIGURED_MODES_TEXT), cuts: true });
-  if (steps.includes('accept') && situation.oversizeState !== undefined)
-    rows.push({ ...missingEvidence('would_reject', oversizeStateText(situation.oversizeState)), cuts: true });
+  if (steps.includes('accept')) {
+    const { appLabel, labelModes, oversizeState } = situation;
+    const mismatch = appLabelMismatch(appLabel, labelModes.sends);
+    if (mismatch !== undefined) rows.push(certainHarm('app_label', mismatch));
+    else if (needsTranslation(labelModes)) rows.push(certainHarm('app_label', CONFIGURED_MODES_TEXT));
+    if (oversizeState !== undefined) rows.push(certainHarm('would_reject', oversizeStateText(oversizeState)));
+  }
   if (steps.includes('label') && situation.sealedWithoutKeys) {
-    rows.push(
-      missingEvidence(
-        'sealed_without_keys',
-        'gossip is encrypted and the fence has no keys (encryption.keyFiles), so it cannot probe members with labelled pings',
-      ),
-    );
+    const text =
+      'gossip is encrypted and the fence has no keys (encryption.keyFiles), so it cannot probe members with labelled pings';
+    rows.push(missingEvidence('sealed_without_keys', text));
   }
   if (!steps.includes('enforce')) return rows;
   const isShort = QUIET_MS < windowMs && isFullyFenced(situation);
@@ -368,7 +350,7 @@ function joinObjections({ joins = [], rejected }: Situation): Objection[] {
       ({ address }) =>
         !rejected.some(({ frames }) => frames.address === address && frames.reason === 'peer_not_admitted'),
     )
-    .map((join) => ({ ...missingEvidence('would_reject', joinText(join)), cuts: true, address: join.address }));
+    .map((join) => ({ ...certainHarm('would_reject', joinText(join)), address: join.address }));
 }
 
 function memberTableObjections(situation: Situation): Objection[] {
@@ -419,7 +401,7 @@ function stepDownRingObjections(to: Stage, situation: Situation): Objection[] {
   if (to === 'observe' && replacesAppLabel(situation.labelModes)) {
     const text =
       "the app's cluster label differs from the ring's, and a fence at observe does not rewrite labels: lower all fences at once with --fleet --force";
-    return [{ ...missingEvidence('app_label', text), cuts: true }];
+    return [certainHarm('app_label', text)];
   }
   const cutsNobody = to === 'label' || situation.labelModes.wire === 'own' || situation.tlsWithoutCertificates?.();
   return cutsNobody ? [] : memberTableObjections(situation);
@@ -540,11 +522,6 @@ function objectionTo(row: Evidence, code: ObjectionCode, cuts: boolean, text: st
   return { code, cuts, name, address, port, text };
 }
 
-/** Whether gossip or DNS lists the peer. The other rows are addresses that only sent unlabelled frames. */
-function isMember({ state, listed }: Evidence): boolean {
-  return state !== undefined || listed;
-}
-
 function listingWords({ listing = 'dns' }: Situation): { readonly listed: string; readonly left: string } {
   return {
     dns: { listed: 'is in DNS', left: 'is no longer in DNS' },
@@ -620,13 +597,7 @@ function legsOf({ probe }: Evidence): readonly ProbeLeg[] {
  * for each labelled ping.
  */
 export function isKnownToDropLabel({ fence }: Evidence, { labelModes }: Pick<Situation, 'labelModes'>): boolean {
-  return (
-    fence?.outcome === 'fence' &&
-    fence.stage === 'observe' &&
-    !fence.starting &&
-    labelModes.takes === 'none' &&
-    labelModes.wire === 'none'
-  );
+  return startedStageOf(fence) === 'observe' && labelModes.takes === 'none' && labelModes.wire === 'none';
 }
 
 /**
@@ -699,7 +670,7 @@ function unlabelledObjection(
   if (row.ambiguous && row.name !== undefined) {
     return objectionTo(row, 'ambiguous', false, `shares its address with other members, and that address sent ${sent}`);
   }
-  const labels = fence?.outcome === 'fence' && !fence.starting && STAGE_INDEX[fence.stage] >= STAGE_INDEX.label;
+  const labels = fence !== undefined && hasReached(fence, 'label');
   const changed = row.ownMs > lastMs || (labels && fence.atMs > lastMs);
   // Another pod may have reused a dead member's address, so it is unknown whether the step would cut off the member.
   const isDead = row.state === 'dead';

@@ -85,11 +85,9 @@ export function sameMembers(
   b: ReadonlyMap<string, RememberedAddress>,
 ): boolean {
   if (a.size !== b.size) return false;
-  for (const [address, { members, pod }] of a) {
-    if (b.get(address)?.pod?.uid !== pod?.uid) return false;
-    const others = b.get(address)?.members;
-    if (others?.length !== members.length) return false;
-    if (!members.every(({ name, port }, i) => others[i]?.name === name && others[i]?.port === port)) return false;
-  }
-  return true;
+  return a.entries().every(([address, { members, pod }]) => {
+    const other = b.get(address);
+    if (other?.members.length !== members.length || other.pod?.uid !== pod?.uid) return false;
+    return members.every(({ name, port }, i) => other.members[i]?.name === name && other.members[i].port === port);
+  });
 }

@@ -87,10 +87,8 @@ export function createStarter(options: StarterOptions): Starter {
   let waiting = 0;
   let over = false;
   let cancel: (() => void) | undefined;
-  let release = () => {};
-  const ended = new Promise<false>((resolve) => {
-    release = () => resolve(false);
-  });
+  const { promise: ended, resolve } = Promise.withResolvers<false>();
+  const release = () => resolve(false);
 
   const decide = () => {
     if (over) return;
@@ -170,13 +168,8 @@ export function startFrom(
     const by = asked === 0 ? 'there were no peers to query' : `${why} (${queried})`;
     return { stage, origin: 'default', by };
   }
-  const counts = STAGES.map((name) => ({
-    name,
-    count: stages.filter((reportedStage) => reportedStage === name).length,
-  }))
-    .filter(({ count }) => count > 0)
-    .map(({ name, count }) => `${count} at ${name}`)
-    .join(', ');
+  const byStage = Object.groupBy(stages, (one) => one);
+  const counts = STAGES.flatMap((name) => (byStage[name] ? `${byStage[name].length} at ${name}` : [])).join(', ');
   const loud = areFarApart(stages) ? '; THOSE FENCES ARE MORE THAN ONE STAGE APART, which cuts members off' : '';
   const bound = stage === wanted ? '' : `; this fence cannot be at ${wanted}`;
   return { stage, origin: 'peers', by: `based on the peers' fences: ${counts}${loud}${bound}` };

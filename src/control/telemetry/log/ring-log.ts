@@ -69,24 +69,12 @@ export function createMergeLog(log: Levels, ringOf = (fence: string) => fence): 
       for (const [name, { atMs }] of snapshots) if (nowMs - atMs > FENCE_GONE_MS) snapshots.delete(name);
       const others = [...snapshots.values()].filter(({ ring }) => ring === now.ring);
       snapshots.set(fence, now);
-      logAlarms(
-        log,
-        fence,
-        compare(
-          now.alarms,
-          before?.alarms,
-          others.map(({ alarms }) => alarms),
-        ),
-      );
-      logWarnings(
-        log,
-        fence,
-        compare(
-          now.warnings,
-          before?.warnings,
-          others.map(({ warnings }) => warnings),
-        ),
-      );
+      const compareBy = <Item>(pick: (snapshot: FindingsSnapshot) => ReadonlyMap<string, Item>) =>
+        compare(pick(now), before && pick(before), others.map(pick));
+      const alarms = compareBy((snapshot) => snapshot.alarms);
+      const warnings = compareBy((snapshot) => snapshot.warnings);
+      logAlarms(log, fence, alarms);
+      logWarnings(log, fence, warnings);
       // Log once per ring how to separate the rings. This line has no `finding` field, because users count merged
       // members by the lines that have one.
       if (now.isMerged && ![before, ...others].some((one) => one?.isMerged)) log.error({ fence }, PART_RINGS_TEXT);

@@ -128,10 +128,7 @@ export class MergeWatch {
     const { startedMs, warmUpMs } = this.#options;
     if (nowMs < startedMs + warmUpMs) return true;
     if (nowMs >= startedMs + warmUpMs * WARM_UP_STRETCH) return false;
-    return (
-      this.#firstTableMs === undefined ||
-      nowMs < Math.min(this.#firstTableMs + FIRST_TABLE_MS, startedMs + warmUpMs * WARM_UP_STRETCH)
-    );
+    return this.#firstTableMs === undefined || nowMs < this.#firstTableMs + FIRST_TABLE_MS;
   }
 
   /** Records that our own gossip reports `tuple` as alive. */
@@ -223,7 +220,7 @@ export class MergeWatch {
    * more.
    */
   alarms(): MergeAlarm[] {
-    return [...this.#alarms.values()].sort((a, b) => b.atMs - a.atMs);
+    return this.#alarms.values().sort((a, b) => b.atMs - a.atMs);
   }
 
   prune(nowMs: number): void {

@@ -73,7 +73,7 @@ export class PodDirectory {
     return this.named(name).find((pod) => pod.namespace === namespace);
   }
 
-  *all(): Iterable<DirectoryPod> {
+  *all(): Generator<DirectoryPod> {
     for (const pods of this.#byName.values()) yield* pods;
   }
 
@@ -99,8 +99,7 @@ export class PodDirectory {
   }
 
   hasPodsOutside(ring: string): boolean {
-    for (const pod of this.all()) if (this.isOutside(ring, pod)) return true;
-    return false;
+    return this.all().some((pod) => this.isOutside(ring, pod));
   }
 
   apply(changes: PodChanges): void {

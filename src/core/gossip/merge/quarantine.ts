@@ -153,12 +153,7 @@ export function createQuarantine(
   const ownAddresses = new Set(own.map(({ address }) => address));
   const ownEndpoints = new Set(own.map(({ address, port }) => endpointKey(address, port)));
   const declaredLeftNames = new Set(declaredLeft);
-  const held = new Map<string, HeldInstance[]>();
-  for (const instance of instances) {
-    const ring = held.get(instance.key);
-    if (ring === undefined) held.set(instance.key, [instance]);
-    else ring.push(instance);
-  }
+  const held = Map.groupBy(instances, ({ key }) => key);
   return {
     foreignAlive(name, bytes, port) {
       if (tuples.size === 0 && !hasRules && !instanceIds(name).some(pods.hasName)) return false;
@@ -444,12 +439,8 @@ export function trackQuarantineRules(
 
 /** Finds our members that share a name or an address with a foreign member, and adds them to `own`. */
 function addSharing(ownTuples: Iterable<Tuple>, foreignTuples: Tuples, own: Map<string, Tuple>): void {
-  const names = new Set<string>();
-  const addresses = new Set<string>();
-  for (const { name, address } of foreignTuples.values()) {
-    names.add(name);
-    addresses.add(address);
-  }
+  const names = new Set(foreignTuples.values().map(({ name }) => name));
+  const addresses = new Set(foreignTuples.values().map(({ address }) => address));
   for (const tuple of ownTuples) {
     if (!names.has(tuple.name) && !addresses.has(tuple.address)) continue;
     const key = tupleKey(tuple);
@@ -472,9 +463,7 @@ function sameInstances(some: readonly HeldInstance[], others: readonly HeldInsta
 }
 
 function sameKeys(a: Tuples, b: Tuples): boolean {
-  if (a.size !== b.size) return false;
-  for (const key of a.keys()) if (!b.has(key)) return false;
-  return true;
+  return a.size === b.size && a.keys().every((key) => b.has(key));
 }
 
 function plain(tuples: Tuples): Tuple[] {

@@ -8,6 +8,7 @@ import * as z from 'zod';
 import type { Clock } from '../../../base/process/clock.ts';
 import type { Rows } from '../../../base/process/differences.ts';
 import { isRecord } from '../../../base/process/json.ts';
+import { ifValid } from '../../../control/adoption/state-format.ts';
 import type { EndpointSlice, PodAddresses } from '../../../inputs/kubernetes/endpoint-watch.ts';
 import { fieldsOf, textsOf } from '../../../inputs/kubernetes/fields.ts';
 import type { Pod } from '../../../inputs/kubernetes/pod.ts';
@@ -192,16 +193,10 @@ const appRecordSchema = z.object({
 /** For an optional list whose invalid rows are dropped. */
 function validRows<Row>(rowSchema: z.ZodType) {
   const isValid = (row: unknown): row is Row => rowSchema.validate(row);
-  return listSchema
-    .transform((rows) => rows.filter(isValid))
-    .optional()
-    .catch(undefined);
+  return ifValid(listSchema.transform((rows) => rows.filter(isValid)));
 }
 
-const namesSchema = listSchema
-  .transform((names) => names.map(String))
-  .optional()
-  .catch(undefined);
+const namesSchema = ifValid(listSchema.transform((names) => names.map(String)));
 
 const fileSchema = z.object({
   version: z.literal(VERSION),

@@ -292,9 +292,9 @@ function blockedError(why: string): StartError {
 const loggedWarnings = new WeakMap<Log, Set<string>>();
 
 function warnOnce(log: Log, text: string): void {
-  const logged = loggedWarnings.get(log) ?? new Set();
+  const logged = loggedWarnings.getOrInsert(log, new Set());
   if (!logged.has(text)) log.warn({}, text);
-  loggedWarnings.set(log, logged.add(text));
+  logged.add(text);
 }
 
 /**

@@ -61,17 +61,8 @@ function serve(
   { adminPort: port, writeToken, rings, report }: PodApiEnv,
 ): Promise<AdminServer> {
   const nothing = () => [];
-  const state = {
-    version: VERSION,
-    rings,
-    fences,
-    report,
-    notReady: nothing,
-    fileProblems: nothing,
-    metrics: noMetrics,
-  };
+  const metrics = async () => ({ contentType: 'text/plain', body: '' });
+  // The admin API for peers (`AdminOptions.isForPeers`) does not serve metrics.
+  const state = { version: VERSION, rings, fences, report, notReady: nothing, fileProblems: nothing, metrics };
   return kernel.startAdmin(state, { address: { address, port }, writeToken, isForPeers: true });
 }
-
-/** A stub, because the admin API for peers (`AdminOptions.isForPeers`) does not serve metrics. */
-const noMetrics = async () => ({ contentType: 'text/plain', body: '' });

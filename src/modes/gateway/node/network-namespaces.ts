@@ -79,8 +79,7 @@ export function watchNetworkNamespaces(options: NetnsOptions): NetworkNamespaces
     if (ids === undefined) return;
     for (const [file, { id }] of namespaces) if (ids.get(file) !== id) namespaces.delete(file);
     for (const [file, id] of ids) {
-      const known = namespaces.get(file) ?? { id, sinceMs: clock.now(), addresses: [] };
-      namespaces.set(file, known);
+      const known = namespaces.getOrInsert(file, { id, sinceMs: clock.now(), addresses: [] });
       if (all || isNew(known)) known.addresses = readAddresses(options, file);
     }
     if (JSON.stringify([...namespaces]) !== before) options.onChange();

@@ -95,17 +95,8 @@ export class PodReleaser {
     if (snapshot === undefined) return wanted;
     const settings = this.#options.settings();
     const isRetired = gateway.isRetired();
-    const facts = {
-      node,
-      namespace,
-      isRetired,
-      settings,
-      snapshot,
-      isClusterCurrent,
-      progress,
-      nodePods: nodePods.pods(),
-    };
-    for (const release of decideReleases(facts)) {
+    const facts = { node, namespace, isRetired, settings, snapshot, isClusterCurrent, progress };
+    for (const release of decideReleases({ ...facts, nodePods: nodePods.pods() })) {
       const file = release.file ?? namespaces.find(release.pod.addresses);
       if (file !== undefined) wanted.set(release.pod.uid, { ...release, file });
     }

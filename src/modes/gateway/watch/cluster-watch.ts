@@ -176,16 +176,11 @@ export async function createClusterWatch(options: ClusterWatchOptions): Promise<
   let discoveredPods: MemberWatch | undefined;
   const union = new LiveUnion<Pod>();
   const startDiscoveryIfNeeded = (): void => {
-    if (
-      discoveredPods === undefined &&
-      settings.selector !== undefined &&
-      appNamings.needsDiscoveryWatch() &&
-      !isStopped
-    ) {
-      const onProblem = createProblemLogger(log, 'watching pods outside the selector');
-      discoveredPods = createMemberWatch({ namespaces: settings.namespaces }, { ...watchOptions, onProblem });
-      discoveredPods.start();
-    }
+    if (isStopped || discoveredPods !== undefined) return;
+    if (settings.selector === undefined || !appNamings.needsDiscoveryWatch()) return;
+    const onProblem = createProblemLogger(log, 'watching pods outside the selector');
+    discoveredPods = createMemberWatch({ namespaces: settings.namespaces }, { ...watchOptions, onProblem });
+    discoveredPods.start();
   };
   const watchedPods = (): LiveRows<Pod> | undefined => {
     if (discoveredPods === undefined) return pods.live();
@@ -253,23 +248,20 @@ export async function createClusterWatch(options: ClusterWatchOptions): Promise<
   appNamings.restore(podFile?.atStart?.kept ?? recordsFromEarlierRelease(previousPods));
   history.restore(previous);
   history.restore([...previousPods, ...previousSlices.flatMap((slice) => slice.pods)]);
-  let fromPodFile: PodFile['atStart'];
   let cancel = () => {};
   const fallBackToPodFile = () => {
-    fromPodFile = podFile?.atStart;
     hasTimedOut = true;
     if (isListingSettings() || (gateways && gateways.known() === undefined)) options.onChange();
-    if (fromApiServer() !== undefined || fromPodFile === undefined) return;
-    const count = fromPodFile.pods.length;
+    if (fromApiServer() !== undefined || podFile?.atStart === undefined) return;
     isFromFile = true;
     options.onProblem(pods.problem() ?? NO_ANSWER);
-    log.warn({}, `${NO_ANSWER}: using the ${count} pods that the previous gateway cached`);
+    log.warn({}, `${NO_ANSWER}: using the ${previousPods.length} pods that the previous gateway cached`);
     options.onChange();
   };
   return {
     // Once the API server has responded, never go back to the cache on disk. The cache was read at startup, and lacks
     // all newer pods.
-    snapshot: () => fromApiServer() ?? (hasSynced ? undefined : fromPodFile),
+    snapshot: () => fromApiServer() ?? (hasTimedOut && !hasSynced ? podFile?.atStart : undefined),
     isCurrent: () => pods.synced() && namespaces.synced() && pods.problem() === undefined,
     notifyChanged: onChange,
     previousPods,
@@ -281,23 +273,13 @@ export async function createClusterWatch(options: ClusterWatchOptions): Promise<
     },
     watches: [pods, namespaces],
     start() {
-      pods.start();
-      namespaces.start();
-      services.start();
-      endpoints.start();
-      gateways?.start();
+      for (const one of [pods, namespaces, services, endpoints, gateways]) one?.start();
       cancel = clock.after(API_WAIT_MS, fallBackToPodFile);
     },
     async stop() {
       isStopped = true;
       cancel();
-      pods.stop();
-      discoveredPods?.stop();
-      departed.stop();
-      gateways?.stop();
-      namespaces.stop();
-      services.stop();
-      endpoints.stop();
+      for (const one of [pods, discoveredPods, departed, gateways, namespaces, services, endpoints]) one?.stop();
       await podFile?.stop();
     },
   };

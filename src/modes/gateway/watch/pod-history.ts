@@ -9,6 +9,7 @@ import { type Changes, Differences } from '../../../base/process/differences.ts'
 import { groups } from '../../../base/process/group-by.ts';
 import { type DirectoryPod, PodDirectory, type PodName } from '../../../core/gossip/merge/pod-directory.ts';
 import type { EndpointSlice, PodAddresses } from '../../../inputs/kubernetes/endpoint-watch.ts';
+import { qualifiedName } from '../members/survey.ts';
 
 /** A selected pod that has not finished. */
 export interface SelectedPod {
@@ -59,21 +60,21 @@ export function createPodHistory(clock: Clock): PodHistory {
     for (const pod of changed) {
       const { namespace, name, listing, addresses } = pod;
       const left = addresses.filter(({ isPrevious }) => isPrevious === (listing === 'placed'));
-      if (left.length === 0) previous.delete(idOf(pod));
-      else previous.set(idOf(pod), { namespace, name, addresses: left.map(({ address }) => address) });
+      if (left.length === 0) previous.delete(qualifiedName(pod));
+      else previous.set(qualifiedName(pod), { namespace, name, addresses: left.map(({ address }) => address) });
     }
-    for (const pod of forgotten) previous.delete(idOf(pod));
+    for (const pod of forgotten) previous.delete(qualifiedName(pod));
   });
   return {
     directory,
     restore(pods) {
-      const changed = groups(pods, idOf).map((same): DirectoryPod => {
+      const changed = groups(pods, qualifiedName).map((same): DirectoryPod => {
         const [{ namespace, name }] = same;
         const reported = same.flatMap(({ addresses }) => addresses);
         const addresses = updatedAddresses(directory.get(same[0]), reported, clock.now());
         return { namespace, name, rings: [], isSelected: false, services: [], listing: 'unlisted', addresses };
       });
-      for (const pod of changed) unlisted.set(idOf(pod), pod);
+      for (const pod of changed) unlisted.set(qualifiedName(pod), pod);
       directory.apply({ changed, forgotten: [] });
     },
     previous: () => [...previous.values()],
@@ -82,7 +83,7 @@ export function createPodHistory(clock: Clock): PodHistory {
       const touched = new Map<string, PodName>();
       const edit = (source: Source, change: (all: readonly Listing[], pod: PodAddresses) => readonly Listing[]) => {
         for (const pod of 'pods' in source ? source.pods : [source.pod]) {
-          const id = idOf(pod);
+          const id = qualifiedName(pod);
           touched.set(id, pod);
           listings.set(id, change(listings.get(id) ?? [], pod));
         }
@@ -103,7 +104,7 @@ export function createPodHistory(clock: Clock): PodHistory {
         return isDeepStrictEqual(pod, last) ? [] : pod;
       });
       const forgotten = [...unlisted.values().take(Math.max(0, unlisted.size - UNLISTED_MAX))];
-      for (const pod of forgotten) unlisted.delete(idOf(pod));
+      for (const pod of forgotten) unlisted.delete(qualifiedName(pod));
       directory.apply({ changed, forgotten });
     },
   };
@@ -157,10 +158,6 @@ function updatedAddresses(
     isPrevious: !current.includes(address),
     sinceMs: listed.find((one) => one.address === address)?.sinceMs ?? nowMs,
   }));
-}
-
-function idOf({ namespace, name }: PodName): string {
-  return `${namespace}/${name}`;
 }
 
 function isIPv6(address: string): boolean {

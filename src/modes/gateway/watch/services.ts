@@ -75,8 +75,7 @@ export function findRingServices(
       const selected = here?.pods.filter(({ pod }) => selects(service, pod)) ?? [];
       const ring = ringForServicePort(port, selected);
       if (ring === undefined) continue;
-      const ofRing = found.get(ring.cluster) ?? [];
-      found.set(ring.cluster, ofRing);
+      const ofRing = found.getOrInsert(ring.cluster, []);
       ofRing.push(...entriesOf(service, port, ring.targets).slice(0, RING_SERVICES_MAX - ofRing.length));
     }
   }
