@@ -66,17 +66,12 @@ interface WaitReason {
 
 const NOT_WAITING: WaitReason = { key: '', text: undefined };
 
-/**
- * Creates the loop that changes the stage one step at a time, towards `enforce` or the target stage. It takes a step
- * once that step has stayed safe for long enough, and otherwise reports what it is waiting for.
- */
+/** Takes one step at a time, once it has stayed safe for long enough, and otherwise reports what it waits for. */
 export function createAuto(options: AutoOptions): Auto {
   const { clock } = options;
   let { on } = options;
   let settling: Settling | undefined;
-  /**
-   * A stage change must stay safe for some time before the fence makes it. This random factor adds jitter to that time.
-   */
+  /** Adds jitter to the time for which a stage change must stay safe. */
   let factor = 1;
   let waitMs = 0;
   let waitReason = NOT_WAITING;

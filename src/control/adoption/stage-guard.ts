@@ -67,10 +67,7 @@ export interface StageMachine {
   stage(): Stage;
   origin(): StageOrigin;
   sinceMs(): number;
-  /**
-   * Whether the fence does not know its stage yet. It is still asking the fences of the app's first peers for their
-   * stages.
-   */
+  /** Whether the fence is still asking the fences of the app's first peers for the stage. */
   starting(): boolean;
   /** Whether the stage is only a guess, which other fences must not take for the ring's stage (peer-stages.ts). */
   isProvisional(): boolean;
@@ -91,15 +88,9 @@ export interface StageMachine {
    * Does nothing while another stage change is in progress.
    */
   applyFleetStep(step: FleetStep): Promise<void>;
-  /**
-   * Returns what `stage: auto` is waiting for before it advances the fence. The text is one line, with special
-   * characters escaped. Undefined if `auto` is off or the fence is at the highest stage.
-   */
+  /** What `auto` is waiting for, as one escaped line. Undefined if it is off or the fence is at the highest stage. */
   waitsFor(): string | undefined;
-  /**
-   * Queries the other members' fences again, if their responses are needed to decide on the request. Waits for the
-   * responses only for a limited time.
-   */
+  /** Queries the other members' fences again, with a timeout, if the request needs their responses. */
   refresh(wanted: StageRequest): Promise<void>;
   /** Returns the refusal that the request would get now, or undefined if it would be allowed. */
   refusal(wanted: StageRequest): (StageAnswer & { readonly ok: false }) | undefined;

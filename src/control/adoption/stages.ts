@@ -40,9 +40,7 @@ export interface StageChange {
   readonly force: boolean;
   /** The requester, for the log. */
   readonly by: string;
-  /**
-   * The result of the safety check that preceded this change. Undefined when the fence sets its first stage at startup.
-   */
+  /** The result of the safety check. Undefined when the fence sets its first stage. */
   readonly step: Step | undefined;
 }
 
@@ -54,33 +52,23 @@ export interface StageMachineOptions {
     readonly manualStep?: ManualStep | undefined;
     readonly isProvisional?: boolean;
   };
-  /**
-   * Whether the fence is still determining its first stage (starter.ts). If so, `start.stage` is only a placeholder.
-   */
+  /** If true, the fence is still determining its stage (starter.ts), and `start.stage` is a placeholder. */
   readonly starting: boolean;
   readonly auto: boolean;
   /** Returns the configured target stage. This is a function because a configuration reload can change the target. */
   goal?(): Stage | undefined;
   /** Returns the stage in the configuration of a sidecar or host fence. The fence returns to it when a command ends. */
   configuredStage?(): Stage | undefined;
-  /**
-   * How long the next stage must look safe before `auto` advances to it. The time depends on what the fence knows about
-   * the ring.
-   */
+  /** How long the next stage must look safe before `auto` advances to it. */
   settleMs(): number;
-  /**
-   * Returns a number from 0 to 1. It adds jitter, so that fences that become ready together do not step at the same
-   * moment.
-   */
+  /** From 0 to 1. The jitter keeps fences that become ready together from stepping at the same moment. */
   random(): number;
   /** Returns the settings that limit the possible stages. It is a function because a reload can change them. */
   bounds(): StageBounds;
   step(stage: Stage): Step;
   /** Whether the stage change looks safe only because of outdated responses to probes. Defaults to false. */
   needsFreshAnswers?(step: Step): boolean;
-  /**
-   * Whether the app is known to be a single-member ring, which has no peers to take a stage from. Defaults to false.
-   */
+  /** A single-member ring has no peers to take a stage from. Defaults to false. */
   isSingleMember?(): boolean;
   /**
    * Whether the app has never opened its gossip port. If so, the fence copies its ring's stage, and `auto` does not
@@ -89,10 +77,7 @@ export interface StageMachineOptions {
   isUnused?(): boolean;
   /** Whether the leader decides when this fence advances automatically. Defaults to false. */
   hasLeader?(): boolean;
-  /**
-   * Returns why a user must make this stage change, although it is safe and `auto` is on. By default there is no such
-   * reason.
-   */
+  /** Returns why a user must make this stage change, although it is safe and `auto` is on. */
   whyManualStepNeeded?(to: Stage): string | undefined;
   /**
    * Queries the other members and their fences again, with a timeout. The cached responses may be stale. For example,
@@ -103,20 +88,14 @@ export interface StageMachineOptions {
   apply(stage: Stage): Promise<void>;
   /** Called after a change has taken effect. */
   onChange(change: StageChange): void;
-  /**
-   * Returns the sequence number and time of the last `ringfence stage` command that this process knows of. These values
-   * determine the order of a ring's commands.
-   */
+  /** The position of the last `ringfence stage` command that this process knows of. */
   lastOrder?(): StepOrder;
   /**
    * Stores the stage and the user's last stage change, for the fence's next start. Resolves once the write has
    * succeeded or failed.
    */
   persist(stage: Stage, manualStep: ManualStep | undefined, isProvisional: boolean): Promise<void>;
-  /**
-   * Called whenever the reason for which `auto` is waiting changes. `text` is the new reason in one line, or undefined
-   * if `auto` has stopped waiting.
-   */
+  /** Receives each new one-line reason for which `auto` is waiting, and undefined when it stops waiting. */
   onWaitReason(text: string | undefined): void;
 }
 
@@ -215,10 +194,6 @@ export function createStageMachine(options: StageMachineOptions): OwnedStageMach
     options.onChange(change);
   };
 
-  /**
-   * Checks whether the requested stage change may go ahead. Returns the result of the safety check (`step`) and the
-   * refusal (`refused`), if there are any.
-   */
   const evaluate = (wanted: StageRequest) => {
     const no = (why: string, final: boolean, step?: Step) => ({ ok: false, from: stage, why, step, final }) as const;
     if (busy) return { step: undefined, refused: no(BUSY_WHY, false) };

@@ -94,10 +94,7 @@ export interface StateFile extends MergeStore {
     cluster?: string,
     basis?: StageBasis,
   ): Promise<void>;
-  /**
-   * Stores the ring data of a fence whose stage is already stored. Resolves once the write has succeeded or failed.
-   * Never rejects.
-   */
+  /** Stores the ring data of a fence whose stage is already stored. Resolves after the write. Never rejects. */
   saveRing(fence: string, label: Uint8Array, ring: RingMemory): Promise<void>;
   /** Removes every fence's entry, because the rings now run without fences. Never rejects. */
   clear(): Promise<void>;

@@ -52,8 +52,8 @@ export interface FenceAdoption {
   readonly learning: Pick<StageLearning, 'isRecovering'>;
   portAt(address: string): number;
   /**
-   * Identifies an unknown peer. Meanwhile the data path (the code that forwards frames) buffers the peer's frames. When
-   * the lookup is done, this calls the data path's `answered` method to release them.
+   * Identifies an unknown peer. Meanwhile the data path buffers the peer's frames. When the lookup is done, this calls
+   * the data path's `answered` method to release them.
    */
   lookUpPeer(peer: UnclearPeer): void;
   /**
@@ -62,10 +62,7 @@ export interface FenceAdoption {
    * has been answered or has timed out.
    */
   watchPeers(): Promise<void>;
-  /**
-   * Picks a few of the peers that DNS lists, and asks their fences which stage they are at. Has a timeout and never
-   * rejects.
-   */
+  /** Asks the fences of a few listed peers for their stages. Has a timeout and never rejects. */
   peerStages(): Promise<readonly Stage[]>;
   /** Queries the other members' fences again (`Fleet.recheck`), and updates the evidence with their responses. */
   recheckFences(): Promise<boolean>;
@@ -85,7 +82,7 @@ const ORIGIN_TEXT: Readonly<Record<StageOrigin, string>> = {
   ring: 'the leader',
 };
 
-/** Creates the rollout logic of one fence. `before` is the ring data from the state file. */
+/** `before` is the ring data from the state file. */
 export function composeAdoption(parts: FenceParts, admission: FenceAdmission, before: RingMemory): FenceAdoption {
   const { context, env, settings, path } = parts;
   const { clock } = env;
@@ -272,10 +269,9 @@ export function composeAdoption(parts: FenceParts, admission: FenceAdmission, be
 }
 
 /**
- * Returns the addresses from which no DSCP marks arrive, or undefined if that is unknown. Fences set these marks on
- * their gossip. The kernel fallback uses them to detect reassigned addresses. The app's own addresses are left out,
- * because members at those addresses are reached over loopback. Loopback traffic has no DSCP marks, and bypasses the
- * kernel fallback.
+ * Returns the addresses from which no DSCP marks arrive, or undefined if that is unknown. The app's own addresses are
+ * left out, because members at those addresses are reached over loopback. Loopback traffic has no DSCP marks, and
+ * bypasses the kernel fallback.
  */
 function marksReport(
   mode: FenceConfig['mode'],

@@ -17,10 +17,7 @@ export type ConnectionParts = Pick<FenceParts, 'env' | 'tls' | 'settings' | 'lab
 
 type ConnectionOptions = MemberStreamOptions & { readonly clock: Clock; readonly keyring: Keyring | undefined };
 
-/**
- * Returns the keys for encrypting the fence's own messages. Undefined if there are none, or while the app sends
- * plaintext.
- */
+/** The keys for the fence's own messages. Undefined if there are none, or while the app sends plaintext. */
 export function keyringInUse(context: FenceContext): Keyring | undefined {
   return appSeals(context) === false ? undefined : context.payload.keyring();
 }
@@ -67,9 +64,7 @@ export function wireConnection(
     : peerConnection(parts, transport, identity.labelMode());
 }
 
-/**
- * Returns connection settings with the cluster label that the app itself sends, if any, as though the app had no fence.
- */
+/** Returns connection settings with the app's own cluster label, if any, as though the app had no fence. */
 export function unfencedConnection(parts: ConnectionParts, transport: Contact['transport']): PushPullOptions {
   const { sends, appLabel = parts.context.label } = parts.labels.current;
   const label = sends === 'own' ? appLabel : new Uint8Array(0);

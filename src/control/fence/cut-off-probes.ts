@@ -167,10 +167,7 @@ function reportedCause(
   return { cause: { code: 'refused', ...what, isReportedByPeer: true }, isApp: !isApp };
 }
 
-/**
- * If this fence and a fence at stage `other` would drop each other's frames, returns the lower and the higher of their
- * two stages. Otherwise returns undefined.
- */
+/** Returns the two stages if this fence and a fence at `other` would drop each other's frames. */
 export function stageGapTo(
   other: Stage,
   { labels }: Pick<FenceParts, 'labels'>,

@@ -1,7 +1,4 @@
-/**
- * Chooses the engine for a fence's data path. Listen mode uses Node.js sockets. Transparent mode uses the Linux engine,
- * which all fences of the process share.
- */
+/** Chooses a fence's data path: Node.js sockets in listen mode, or else the Linux engine that all fences share. */
 import { readOrEmpty } from '../../base/process/files.ts';
 import type { FenceConfig, ListenMode, TransparentMode } from '../../inputs/config/resolve.ts';
 import type { DataPath, FenceContext, StreamSettings, WorkerOptions } from '../../proxy/contract.ts';

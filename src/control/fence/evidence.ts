@@ -65,10 +65,7 @@ const DNS_UNKNOWN_MAX = 8;
 
 export interface EvidenceParts {
   readonly memory: FenceConfig['memory'];
-  /**
-   * `probeIntervalMs` returns how long one round of probes currently takes. `answersKeptMs` returns how long the
-   * responses to those probes stay valid.
-   */
+  /** How long one round of probes currently takes, and how long its responses stay valid. */
   probeIntervalMs(): number;
   answersKeptMs(): number;
   isResting?(): boolean;
@@ -96,10 +93,7 @@ export interface EvidenceParts {
       >
     | undefined;
   readonly peers: Pick<PeerTable, 'records' | 'lastLossMs'>;
-  /**
-   * The results from DNS and the API server (discovery/admission.ts): the addresses that should be members, and the
-   * health of each source.
-   */
+  /** The addresses that should be members, and the health of their sources (discovery/admission.ts). */
   readonly dns: {
     listed(): readonly string[];
     optional?(): ReadonlySet<string>;
@@ -108,15 +102,11 @@ export interface EvidenceParts {
     admitsOnlyPods?(): boolean;
     sources(): readonly (Source & { readonly lastSuccessMs: number })[];
   };
-  /** Returns the gossip port that an SRV record or a pod gives for the address. */
   listedPortAt?(address: string): number | undefined;
   probe(target: QueriedMember): ProbeReport | undefined;
   fence(target: QueriedMember): FenceReport | undefined;
-  /**
-   * Whether the admin API at the address has been queried. Also true if this fence does not query admin APIs at all.
-   */
+  /** Also true if this fence does not query admin APIs at all. */
   wasFenceQueried(address: string): boolean;
-  /** Our own app's addresses, in the format of formatAddress, and its gossip port. */
   readonly local: { has(address: string): boolean; readonly port: number };
   /** Whether the fence has seen encrypted gossip, but has no keys to decrypt it. */
   sealedWithoutKeys(): boolean;
@@ -130,10 +120,7 @@ export interface EvidenceParts {
 }
 
 export interface FenceEvidence extends AdoptionEvidence {
-  /**
-   * Records a frame that the fence rejected. Also records a frame that would have been rejected or fragmented if the
-   * fence were at a higher stage.
-   */
+  /** Records a frame that was rejected, or that a higher stage would have rejected or fragmented. */
   noteRejection(rejection: RejectedFrameReport): void;
   /**
    * Returns the members whose fences are queried: all that gossip or DNS lists. This includes members that appear to be
@@ -160,10 +147,7 @@ export interface FenceEvidence extends AdoptionEvidence {
   leaversNeedingLabelProof(): ReadonlySet<string>;
   /** Returns which addresses the kernel fallback allows and which it must block. */
   knownAddresses(): KnownAddresses;
-  /**
-   * A dual-stack member is listed with two addresses, but gossips at only one. Returns whether `address` is the unused
-   * one.
-   */
+  /** Whether it is the unused second address of a dual-stack member (spare-addresses.ts). */
   isSpare(address: string): boolean;
   /** Whether a listed address belongs to an idle pod: one that does not use its gossip port. */
   isIdle(address: string): boolean;
@@ -171,10 +155,7 @@ export interface FenceEvidence extends AdoptionEvidence {
   wasIdle(address: string): boolean;
 }
 
-/**
- * Creates the object that collects a fence's evidence: the facts about the ring's other members. The fence counts as
- * monitoring its ring from the moment of this call. Uses no timers.
- */
+/** The fence counts as monitoring its ring from the moment of this call. Uses no timers. */
 export function composeEvidence(parts: EvidenceParts): FenceEvidence {
   const watchedSinceMs = parts.now();
   const membersEvictedMs = watchGrowth(() => parts.gossip?.evictions().members ?? 0, parts.now);
@@ -330,7 +311,6 @@ export function composeEvidence(parts: EvidenceParts): FenceEvidence {
   };
 }
 
-/** Returns the evidence, including the entries for pods that do not use their gossip port. */
 export function withIdlePods({ evidence, idle = [] }: Situation): readonly Evidence[] {
   return [...evidence, ...idle];
 }

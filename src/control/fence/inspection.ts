@@ -32,10 +32,7 @@ import type { Network } from '../../proxy/network.ts';
 import { appPortOf, createOwnAddresses } from './own-addresses.ts';
 import { GossipInspector, HeadInspector } from './stream-inspectors.ts';
 
-/**
- * How often the quarantine rules are checked for changes. A change takes at most this long to reach the engine thread,
- * which forwards the traffic.
- */
+/** A change of the quarantine rules takes at most this long to reach the engine thread. */
 const QUARANTINE_SYNC_MS = 1_000;
 /**
  * On every third check of the quarantine rules, the fence also searches for signs of merged rings. The search runs less
@@ -44,12 +41,9 @@ const QUARANTINE_SYNC_MS = 1_000;
 const SYNCS_PER_FINDINGS_CHECK = 3;
 
 export interface FenceInspection {
-  /** Gives the data path (the code that forwards frames) access to frame payloads, through FenceContext. */
+  /** Gives the data path access to frame payloads, through FenceContext. */
   readonly payload: PayloadAccess;
-  /**
-   * Shared memory for the frames that await inspection. The engine thread, which forwards the traffic, writes to it.
-   * Undefined while inspection is off.
-   */
+  /** Shared memory in which the engine thread queues frames. Undefined while inspection is off. */
   readonly queues: InspectionQueues | undefined;
   inspect(): void;
   /** Inspects the queued frames of all fences of the process now, within a time limit. */
@@ -62,10 +56,7 @@ export interface FenceInspection {
   /** Which peers can decrypt each other's gossip. Undefined while inspection is off. */
   readonly seals: Pick<Seals, 'peers' | 'evictions'> | undefined;
   readonly keys: Pick<GossipKeys, 'count' | 'problem'>;
-  /**
-   * Whether none of the fence's keys decrypts the ring's gossip. Undefined if the fence has no keys, or if inspection
-   * is off.
-   */
+  /** Whether no key decrypts the ring's gossip. Undefined if the fence has no keys, or if inspection is off. */
   keysMismatch(): boolean | undefined;
   /** When `keysMismatch` last made the fence miss a frame, or 0 if never. */
   lastKeysMismatchMs(): number;
@@ -73,7 +64,7 @@ export interface FenceInspection {
   peerWithFittingKey(): string | undefined;
   /**
    * Starts periodic updates of the keys and the quarantine rules. Calls `onChange` when a change must be passed to the
-   * engine thread, which forwards the traffic. Calls `onFindings` every few seconds.
+   * engine thread. Calls `onFindings` every few seconds.
    */
   start(onChange: () => void, onFindings: () => void): void;
   stop(): void;
@@ -88,19 +79,12 @@ interface InspectionOptions {
   readonly foundRunning?: boolean | undefined;
   readonly clock: Clock;
   sentOwnLabelRecently(address: string, nowMs: number): boolean;
-  /**
-   * Whether foreign members are removed from gossip. A configuration reload can change the result, so this function is
-   * called about once a second.
-   */
+  /** Whether foreign members are removed from gossip. A reload can change this and `graceMs`. */
   quarantine(): boolean;
   /** The pods of other rings. Their members are removed from gossip even if `quarantine` is false. */
   otherPods(): OtherPods;
   /** The pods of all rings, from which `otherPods` is derived. */
   readonly pods?: PodDirectory | undefined;
-  /**
-   * How long a member or a hash ring instance may look foreign before it causes a warning. A configuration reload can
-   * change the result.
-   */
   graceMs(): number;
   /** Whether the fence may modify frames at its current stage. */
   mayChange(): boolean;
@@ -274,10 +258,7 @@ function sealLabelOf(source: FrameSource, { config, replacedLabel }: InspectionO
   return source.label.length > 0 ? source.label : config.label;
 }
 
-/**
- * Maintains a QuarantineSet, the lookup table of what to remove from gossip. The set is rebuilt when the quarantine
- * rules in `gossip` change. It is undefined if `gossip` is undefined, or if there is nothing to remove.
- */
+/** Rebuilds the QuarantineSet when the rules in `gossip` change. It is undefined if there is nothing to remove. */
 function keepQuarantineCurrent(gossip: GossipView | undefined, options: InspectionOptions) {
   let rules: QuarantineRules | undefined;
   let set: QuarantineSet | undefined;
@@ -298,10 +279,6 @@ function keepQuarantineCurrent(gossip: GossipView | undefined, options: Inspecti
  */
 const ENCRYPTED_BUFFER_MAX_BYTES = 4 * 1024 * 1024;
 
-/**
- * Creates the inspector, which feeds frame contents to `gossip`, and encryption details to `seals`. `onExcerpt`
- * receives a function that returns an escaped excerpt of the frame.
- */
 function createInspector(
   gossip: GossipView,
   seals: Seals,

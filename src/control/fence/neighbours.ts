@@ -1,7 +1,4 @@
-/**
- * Creates one fence's `Neighbours` (identity/neighbours.ts), which finds the members that belong to another ring's
- * pods. It uses that fence's network access and its view of the ring.
- */
+/** Connects `Neighbours` (identity/neighbours.ts) to one fence. */
 import { Neighbours } from '../identity/neighbours.ts';
 import { pingAs } from '../probe/ping.ts';
 import { pushPull } from '../probe/push-pull.ts';
@@ -11,10 +8,7 @@ import type { FenceParts } from './parts.ts';
 
 type Parts = ConnectionParts & Pick<FenceParts, 'proofs' | 'inspection' | 'app'>;
 
-/**
- * Creates the fence's `Neighbours`. Returns undefined if the fence does not run in a gateway, or if gossip inspection
- * is off.
- */
+/** Returns undefined outside a gateway, or if inspection is off. */
 export function composeNeighbours(parts: Parts, { own }: FenceAdoption): Neighbours | undefined {
   const { pods, podHasAddress: hasAddress, clock } = parts.env;
   const { gossip } = parts.inspection;

@@ -13,10 +13,7 @@ export interface OwnAddresses {
   readonly port: number;
 }
 
-/**
- * Creates the check for our own addresses. It caches the addresses of the network interfaces, and reloads them on
- * demand once the cache has expired. `now` returns the time in milliseconds.
- */
+/** The addresses of the network interfaces are cached, and reloaded on demand. */
 export function createOwnAddresses(
   mode: ListenMode | TransparentMode,
   network: Network,

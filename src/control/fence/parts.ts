@@ -35,10 +35,7 @@ export interface FenceRing {
   readonly discovery: Discovery;
   readonly answers: SharedAnswers;
   readonly leader: RingLeader;
-  /**
-   * A ring's `ringfence stage` commands are numbered in order. Returns the number and time of the latest command that
-   * this process knows of.
-   */
+  /** The position of the last `ringfence stage` command that this process knows of. */
   lastOrder(): StepOrder;
   /** The stage to which a `--fleet` command has lowered the ring, unless a later command has raised it again. */
   loweredStage(): Stage | undefined;

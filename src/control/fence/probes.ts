@@ -39,7 +39,6 @@ interface ProbesOptions extends Pick<FenceEvidence, 'targets' | 'pingTargets' | 
   readonly transportBefore: RingMemory['transport'];
 }
 
-/** Creates the probes without starting them. */
 export function createProbes(
   parts: Pick<
     FenceParts,

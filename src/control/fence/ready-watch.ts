@@ -13,16 +13,9 @@ import type { DataPath } from '../../proxy/contract.ts';
 export const CHECK_VALID_MS = 10_000;
 
 export interface ReadyWatch {
-  /**
-   * Returns the time at which the app became ready, or 0 if unknown. The app is ready while it is listening and its
-   * traffic passes through the fence.
-   */
+  /** Returns when the app became ready, or 0 if unknown. */
   sinceMs(): number;
-  /**
-   * Checks again whether the app is listening and its traffic passes through the fence. A caller that does not need the
-   * result at present passes false for `matters`. The method then skips the check, and discards the last result. Never
-   * rejects.
-   */
+  /** Checks again. If the result does not matter at present, only discards the last one. Never rejects. */
   poll(matters: boolean): Promise<void>;
 }
 

@@ -29,9 +29,7 @@ import type { FenceParts } from './parts.ts';
 import { interceptedPorts } from './unfenced-ports.ts';
 
 export interface Repairs extends JoinRetries {
-  /**
-   * Resolves to the result for each missing member, or to a string that explains why nothing was tried. Never rejects.
-   */
+  /** Resolves to the result for each missing member, or to why nothing was tried. Never rejects. */
   rejoin(): Promise<readonly Rejoined[] | string>;
 }
 

@@ -22,10 +22,7 @@
 import { mayBeForeignMember } from '../adoption/readiness/ownership.ts';
 import { knowsMembers, type Situation, whyUnreadable } from '../adoption/readiness/situation.ts';
 
-/**
- * After this long without a change, the fence scans less often. This is also the interval between those less frequent
- * scans.
- */
+/** The fence rests after this long without a change, and then scans at this interval. */
 export const RESTING_SCAN_INTERVAL_MS = 30_000;
 
 const WINDOW_MIN_MS = 10 * RESTING_SCAN_INTERVAL_MS;

@@ -50,10 +50,7 @@ export interface FenceState {
   };
   /** Which frames carry the label: the configured label modes, combined with those learned from the app. */
   readonly labelModes: AppModes;
-  /**
-   * `learned` is undefined until the app has revealed its label. It is always undefined if the fence does not learn
-   * labels.
-   */
+  /** See learned-modes.ts. */
   readonly app: { readonly learned: LearnedLabel | undefined };
   /** See app-modes.ts and unstopped-peers.ts. */
   readonly appLabel: { verifiesLabel(): boolean | undefined };
@@ -95,10 +92,7 @@ export interface FenceState {
     readonly own: OwnAddresses;
     /** The members that a fence is cutting off from the ring. This can include the app itself. */
     cutOffs(): readonly CutOff[];
-    /**
-     * Finds the other members' fences whose last reported stage differs from ours, and queries them again. Resolves to
-     * true if there was at least one. Never rejects.
-     */
+    /** See `Fleet.recheck`. */
     recheckFences(): Promise<boolean>;
     /** When a member was last known to be cut off, or 0 if never. */
     lastCutOffMs(): number;

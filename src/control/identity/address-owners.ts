@@ -113,11 +113,7 @@ interface ForeignMemberWatchOptions {
   readonly gossip: Pick<GossipView, 'foreignMembers'>;
   readonly fleet: Pick<Fleet, 'queryNewMembers' | 'fencedMembers'>;
   members(): Parameters<Fleet['queryNewMembers']>[0];
-  /**
-   * The probe that pings a suspected foreign member by name. Create it with an empty `secondaryChecks`, so that only a
-   * response to that ping counts. A secondary check succeeds if any of our own members has the address, and that
-   * success would be mistaken for a response from the suspected member.
-   */
+  /** Must have no `secondaryChecks`, so that only the suspect's own response counts. */
   readonly probeIdentity: IdentityProbe;
   now(): number;
 }

@@ -53,10 +53,7 @@ export interface MissingMembersOptions {
   /** Whether the API server lists a pod at the address, and that pod's node has stopped reporting. */
   isNodeSilent?(address: string): boolean;
   isLabelled(): boolean;
-  /**
-   * Prepares to send a batch of pings. The pings carry the cluster label if the app's own frames do. Returns undefined
-   * while pinging is not possible.
-   */
+  /** Prepares pings that carry the cluster label if the app's frames do. Undefined while that is not possible. */
   round(): PingRound | undefined;
 }
 
@@ -76,10 +73,7 @@ interface Watched {
   /** Whether our app has had a member at the address, and that member did not leave. */
   readonly wasDeclaredDead: boolean;
   dueMs: number;
-  /**
-   * The times of the first and the latest ping in the current sequence of answered pings. An unanswered ping resets
-   * this to undefined.
-   */
+  /** The first and the latest ping in the current sequence of answered pings. */
   answers: { readonly firstMs: number; readonly lastMs: number } | undefined;
 }
 

@@ -99,10 +99,7 @@ export class Neighbours {
     return this.#places;
   }
 
-  /**
-   * Probes each pod of another ring whose next probe is due, and updates the list of confirmed foreign members and
-   * instances. Call it every few seconds. Never rejects.
-   */
+  /** Probes the other rings' pods that are due. Call it every few seconds. Never rejects. */
   async poll(): Promise<void> {
     if (this.#isPolling) return;
     this.#isPolling = true;

@@ -13,10 +13,7 @@ import type { RingMemory } from '../adoption/state-format.ts';
 /** How often to check whether members have joined or left. If they have, the file is written immediately. */
 export const MEMBERS_CHECK_INTERVAL_MS = 10_000;
 
-/**
- * The fence rewrites the state file even if nothing has changed, to keep the stored timestamps recent. The interval
- * between those writes is the `memory.window` setting multiplied by this value.
- */
+/** The file is also rewritten after this fraction of `memory.window`, to keep its timestamps recent. */
 const WRITE_AFTER = 0.1;
 
 export interface RememberedMembersOptions {
@@ -30,10 +27,7 @@ export interface RememberedMembersOptions {
    * that time, the fence does not refresh a stored address's timestamp merely because the address is allowed.
    */
   answered(): boolean;
-  /**
-   * Whether the fence has paused its periodic scans because nothing is changing (fence/scan-throttle.ts). If so, no
-   * member has joined or left since the last check.
-   */
+  /** While the fence rests (fence/scan-throttle.ts), no member has joined or left since the last check. */
   isResting?(): boolean;
   transport(): RingMemory['transport'];
   app(): RingMemory['app'];

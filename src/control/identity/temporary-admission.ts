@@ -31,10 +31,7 @@ export interface TemporaryAdmissionOptions {
   isAllowlisted(address: string): boolean;
   /** Whether the allowlist depends on DNS or the API server. */
   byListing(): boolean;
-  /**
-   * The time by which every source of the allowlist (DNS, the API server) had responded at least once. Undefined until
-   * then.
-   */
+  /** When every source of the allowlist had responded at least once. Undefined until then. */
   answeredMs(): number | undefined;
 }
 

@@ -76,10 +76,7 @@ interface FleetOptions {
   stage(): Stage;
   /** When our own fence entered that stage. */
   stageSinceMs(): number;
-  /**
-   * Returns the address of a member that blocks the ring's move to the next stage. That address is queried in every
-   * round.
-   */
+  /** The address of a member that blocks the next stage. It is queried in every round. */
   firstBlocker?(): string | undefined;
   /** Queries the admin API at an address. Has a timeout and never rejects. */
   ask(address: string): Promise<AdminAnswer>;
@@ -99,10 +96,7 @@ interface FleetOptions {
   isHurried?(): boolean;
   /** Whether the ring may have fences that the leader does not know of. Defaults to false. */
   mayHaveOtherFences?(): boolean;
-  /**
-   * Shares responses with the ring's other fences in this process. If this option is omitted, our fence sends every
-   * query itself.
-   */
+  /** Shares responses with the ring's other fences in this process. */
   readonly share?: Share;
   /**
    * Like `share`, but for the queries that `recheck` sends before the status is shown. Our fence reuses a response only
@@ -462,9 +456,7 @@ export type AdminAnswer =
   | { readonly outcome: 'none' }
   | { readonly outcome: 'unknown'; readonly problem: FenceProblem };
 
-/**
- * Parses the body of a 200 response. The sender may be any program at the queried address, so every field is validated.
- */
+/** Parses the body of a 200 response. The sender may be any program, so every field is validated. */
 export function readAdminAnswer(body: string, isSigned = false): AdminAnswer {
   const value = parseJson(body);
   if (value === undefined) return { outcome: 'unknown', problem: 'not_json' };

@@ -44,10 +44,7 @@ export type IdentityOutcome = PingResult['outcome'] | 'nobody' | 'late';
 
 export interface IdentityProbeOptions {
   readonly clock: Clock;
-  /**
-   * Prepares to send a batch of pings. If the app's frames carry the cluster label, the pings carry it too. Returns
-   * undefined while pinging is not possible.
-   */
+  /** Prepares pings that carry the cluster label if the app's frames do. Undefined while that is not possible. */
   round(): PingRound | undefined;
   /**
    * Other ways to confirm that one of our members has the address, ordered from the cheapest to the most expensive.

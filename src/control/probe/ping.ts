@@ -1,6 +1,4 @@
-/**
- * Sends memberlist pings to other members over UDP and TCP, with the fence's label, transport, keys and certificates.
- */
+/** Sends memberlist pings over UDP and TCP, with the fence's label, transport, keys and certificates. */
 
 import { randomInt } from 'node:crypto';
 import type { Socket as DatagramSocket, RemoteInfo } from 'node:dgram';
@@ -55,10 +53,7 @@ export interface PingerOptions {
   readonly transportBefore?: RingMemory['transport'];
 }
 
-/**
- * Creates a pinger. Each round of pings uses the keys, certificates and transport that are current when the round
- * starts.
- */
+/** Each round of pings uses the keys, certificates and transport that are current when it starts. */
 export function createPinger(options: PingerOptions): Pinger {
   const { config, context, streams, clock, network } = options;
   const { mode } = config;
@@ -140,10 +135,7 @@ function nextSeqNo(): number {
   return randomInt(1, SEQ_NO_END);
 }
 
-/**
- * Returns the encryption settings for pings. A ping is encrypted in the same way as the frames that this fence forwards
- * from its app.
- */
+/** A ping is encrypted in the same way as the frames that this fence forwards from its app. */
 export function sealOf(
   { config, context }: Pick<PingerOptions, 'config' | 'context'>,
   keyring: Keyring,

@@ -21,9 +21,7 @@ const BACKOFF_AFTER_ROUNDS = 3;
 export const BACKOFF_ROUNDS = 6;
 
 export interface ProbeTarget extends Partial<Pick<Candidate, 'known' | 'isDue'>> {
-  /**
-   * The member's name in gossip. Undefined if only DNS lists the address, in which case any member there may respond.
-   */
+  /** Undefined if only DNS lists the address, in which case any member there may respond. */
   readonly name: string | undefined;
   /** The member's IP address, as `formatAddress` formats it. */
   readonly address: string;
@@ -149,7 +147,7 @@ function answers(leg: ProbeLeg | undefined): boolean {
   return leg === undefined || (leg.answeredMs > 0 && leg.silentSinceMs === 0);
 }
 
-/** Creates the prober, which pings the members periodically. It keeps at most ROUND_TARGETS_MAX reports. */
+/** At most ROUND_TARGETS_MAX reports are kept. */
 export function createProber({
   clock,
   intervalMs,

@@ -29,9 +29,7 @@ interface RoundsOptions<T> {
   readonly clock: Clock;
   /** Returns the time over which one round is spread. */
   intervalMs(): number;
-  /**
-   * Whether the next round can be postponed by another half interval, given that the last one started `sinceMs` ago.
-   */
+  /** Whether the next round can wait another half interval, given that the last one started `sinceMs` ago. */
   readonly canPostponeRound?: ((sinceMs: number) => boolean) | undefined;
   readonly inFlightMax: number;
   /**
@@ -65,9 +63,7 @@ export function createRounds<T>({
   visit,
   end,
 }: RoundsOptions<T>): Rounds {
-  /**
-   * Incremented on every start and stop. A call of `visit` that began before a stop therefore cannot resume its round.
-   */
+  /** Incremented on every start and stop, so that a visit from before a stop cannot resume its round. */
   let run = 0;
   let running = false;
   let beganMs = Number.NEGATIVE_INFINITY;

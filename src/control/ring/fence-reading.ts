@@ -55,10 +55,7 @@ export interface FenceReading {
   readonly waitsFor: string | undefined;
   /** The step to the next stage, if there is one. */
   readonly step: Step | undefined;
-  /**
-   * Whether the fence needs new probe responses before it can advance. The existing responses show that the next stage
-   * is safe, but they are too old.
-   */
+  /** Whether the next stage looks safe only because of responses that are too old. */
   readonly needsFreshAnswers: boolean;
   /** The higher stages that the fence could safely enter. */
   readonly safeStages: readonly Stage[];
@@ -79,10 +76,7 @@ export interface FenceReading {
   readonly wrongUser: string | undefined;
   /** Whether the fence has seen a full member table recently. */
   readonly knowsMembers: boolean;
-  /**
-   * Why the fence cannot read a member table, and what it needs in order to do so. Undefined if the fence only has to
-   * wait for a table to arrive.
-   */
+  /** Why the fence cannot read a member table, and what it needs. Undefined if it only has to wait for one. */
   readonly whyUnreadable: string | undefined;
   readonly unreadProtection: UnreadProtection | undefined;
   /**

@@ -16,9 +16,7 @@ import type { FenceState } from '../fence/state.ts';
 import { REJECTION_ROWS_MAX } from '../telemetry/recent-rejections.ts';
 import { isStale, type ListedHashRing, type ListedInstance, withoutMember } from './orphans.ts';
 
-/**
- * A hash ring instance that has an overdue heartbeat and no matching memberlist member. Its strings are not escaped.
- */
+/** A hash ring instance with an overdue heartbeat and no matching member. Its strings are not escaped. */
 export interface Orphan extends ListedInstance {
   readonly ring: ListedHashRing;
   /** The time since the instance last had a memberlist member or last sent a heartbeat, whichever happened later. */

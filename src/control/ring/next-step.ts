@@ -16,10 +16,7 @@ export interface RingStep {
   readonly to: Stage;
   /** Whether it is safe to advance to `to`. This is the worst result that any fence reports. */
   readonly readiness: Readiness;
-  /**
-   * `fences` is the number of fences that have not reached the stage `to` yet. `safe` is how many of them can advance
-   * safely.
-   */
+  /** How many fences have not reached `to` yet, and how many of them can advance safely. */
   readonly fences: number;
   readonly safe: number;
   /** The reasons not to advance, without duplicates. A reason comes first if it says that a member would be cut off. */
@@ -29,15 +26,9 @@ export interface RingStep {
    * most OBJECTIONS_MAX of its reasons.
    */
   readonly againstTotal: number;
-  /**
-   * The longest time that any fence expects to wait before it can advance. Set only if every fence just needs more
-   * time.
-   */
+  /** The longest wait that any fence expects. Set only if every fence just needs more time. */
   readonly waitMs?: number | undefined;
-  /**
-   * Fences set a DSCP mark on their gossip. If gossip from some members arrives without the mark, this note explains
-   * why that makes advancing risky. The note does not block the stage change.
-   */
+  /** Why missing DSCP marks make advancing risky. The note does not block the stage change. */
   readonly marksNote: string | undefined;
   /** All notes about the stage change except `marksNote`. */
   readonly notes: readonly string[];

@@ -22,10 +22,7 @@ export interface ListedHashRing {
   /** The hash ring's key in dskit's KV store. */
   readonly key: string;
   readonly instances: readonly ListedInstance[];
-  /**
-   * The entries of Ringfence's table of known hash rings that could be this hash ring. Empty if the table does not have
-   * `key`.
-   */
+  /** The entries of HASH_RINGS that could be this hash ring. Empty if none has `key`. */
   readonly rows: readonly HashRingRow[];
 }
 

@@ -55,10 +55,7 @@ interface MergedFences {
   readonly startedMs: number;
   /** The ring's fences, lowest stage first. */
   readonly fences: readonly FenceReading[];
-  /**
-   * The fence at the lowest stage. A fence is idle if its app has never opened the gossip port. Idle fences are ignored
-   * here, unless all fences are idle.
-   */
+  /** The fence at the lowest stage. Idle fences are ignored, unless all fences are idle. */
   readonly lowest: FenceReading;
   readonly next: RingStep | undefined;
   /** Whether any fence has a current view of the ring. Otherwise members and merges are unknown. */
@@ -86,23 +83,13 @@ interface MergedFences {
   readonly split: Split | undefined;
   readonly behindNat: readonly MemberBehindNat[];
   readonly suspectInstances: readonly SuspectInstance[];
-  /**
-   * Each hash ring instance ID that is in use by several processes. This comes from the fence with the most complete
-   * view of the ring.
-   */
+  /** This field and the next two come from the fence with the most complete view of the ring. */
   readonly duplicateIds: readonly DuplicateId[];
-  /**
-   * The hash ring instances that have stopped sending heartbeats and belong to no member. This comes from the fence
-   * with the most complete view of the ring.
-   */
   readonly orphans: readonly Orphan[];
-  /** The state of dskit's partition rings. This comes from the fence with the most complete view of the gossip. */
   readonly partitions: PartitionFacts;
   /** The addresses of members that cannot exchange encrypted gossip with the app of at least one of these fences. */
   readonly otherKeys: readonly string[];
-  /**
-   * One record for each peer address. It comes from the fence that most recently received traffic from that address.
-   */
+  /** One record for each peer address, from the fence that most recently received traffic from it. */
   readonly peers: readonly PeerRecord[];
   /** The addresses that sent a foreign label within memory.window, except those of the ring's own pods. */
   readonly foreignPeers: ReadonlySet<string>;

@@ -56,9 +56,7 @@ interface FenceAnswer {
 }
 
 export class Ring implements FenceRing {
-  /**
-   * The ring's name, which identifies the ring in this process. A gateway also uses the name to find the ring's pods.
-   */
+  /** Identifies the ring in this process, and its pods at a gateway. */
   readonly name: string;
   /** The escaped name, as shown to users and in the admin API. */
   readonly id: string;
@@ -75,9 +73,7 @@ export class Ring implements FenceRing {
   readonly #foreignLabels = new ForeignLabelCounters(RING_FOREIGN_LABELS_MAX);
   readonly #onsets = new Onsets();
   readonly #clock: Clock;
-  /**
-   * When a fence is removed, the ring keeps that fence's last manual stage change here, for fences that start later.
-   */
+  /** The last manual stage change of a removed fence, for fences that start later. */
   #removedFenceStep: { readonly step: ManualStep; readonly untilMs: number } | undefined;
   readonly #storedSteps: readonly StoredStep[];
 
@@ -138,9 +134,7 @@ export class Ring implements FenceRing {
     return isKnown ? 0 : UNREPORTED_STEP_KEPT_MS;
   }
 
-  /**
-   * For each of the ring's fences in this process, returns the last `ringfence stage` command that the fence received.
-   */
+  /** Returns the last `ringfence stage` command of each of the ring's fences in this process. */
   manualSteps(): readonly ManualStep[] {
     const steps = this.#fences.map(({ adoption }) => adoption.machine.manualStep());
     return [...steps, this.#stepOfRemovedFence(), ...this.#unreportedStoredSteps()].filter(
@@ -173,10 +167,7 @@ export class Ring implements FenceRing {
     return lastFleetStep(this.manualSteps().filter(({ isFleet }) => isFleet));
   }
 
-  /**
-   * Returns the ring's last `ringfence stage --fleet` command. This process and the GossipRing each record one, and the
-   * later of the two wins.
-   */
+  /** Returns the later of the `--fleet` commands that this process and the GossipRing have recorded. */
   lastFleetStep(): FleetStep | undefined {
     return lastFleetStep([this.recordedFleetStep(), this.leader.fleetStep()]);
   }

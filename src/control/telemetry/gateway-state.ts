@@ -22,10 +22,7 @@ export interface GatewayState {
   pods(): readonly LocalPodState[];
   /** The addresses of the pod that the named fence guards. */
   addressesOf(fence: string): readonly string[];
-  /**
-   * A fenced pod may listen on further gossip ports that have no fence. Returns those ports for the pods on this node.
-   * Strings are escaped.
-   */
+  /** The gossip ports without a fence on which this node's fenced pods listen. Strings are escaped. */
   unfencedPorts(): readonly UnfencedPort[];
   apiServer(): ApiServerState;
   /** Whether the gateway has removed its nftables rules for good, as during an uninstall. */
@@ -81,10 +78,7 @@ export interface LocalPodState {
   readonly state: PodState;
   /** The cluster labels of the rings that the pod is known to belong to. Each label is escaped for display. */
   readonly rings: readonly string[];
-  /**
-   * Why the pod has no fence, or undefined if it has one. The text is escaped for display, and is worded to follow the
-   * pod's name.
-   */
+  /** Why the pod has no fence, or undefined if it has one. The text is escaped, and follows the pod's name. */
   readonly why: string | undefined;
   /** The errors in the pod's settings, in the same form as `why`. */
   readonly faults: readonly string[];
@@ -137,10 +131,7 @@ export interface ApiServerState {
   readonly problem: string | undefined;
 }
 
-/**
- * The leader's report on all rings in the cluster. If no gateway is the leader, `why` gives the reason, escaped for
- * display.
- */
+/** The leader's report on all rings. If no gateway is the leader, `why` gives the reason, escaped. */
 export type ClusterState =
   | {
       readonly leader: string;
@@ -155,10 +146,7 @@ export type ClusterState =
       readonly isStandalone?: true;
     };
 
-/**
- * Returns the cluster's rings. The list is empty if this process is a sidecar, or if no gateway is currently the
- * leader.
- */
+/** Empty if this process is a sidecar, or if no gateway is the leader. */
 export function clusterRings(gateway: GatewayState | undefined): readonly ClusterRing[] {
   const cluster = gateway?.cluster();
   return cluster !== undefined && 'rings' in cluster ? cluster.rings : [];
@@ -213,10 +201,7 @@ interface ClusterStep {
   readonly stage: Stage;
   readonly readiness: Readiness;
   readonly against: readonly string[];
-  /**
-   * `against` has a sentence for each reason that blocks the stage change. This list has the same reasons in
-   * machine-readable form.
-   */
+  /** The same reasons as `against`, in machine-readable form. */
   readonly objections?: readonly { readonly key: string; readonly cuts: boolean }[] | undefined;
   readonly againstTotal: number;
 }

@@ -1,7 +1,4 @@
-/**
- * Builds the extra detail about a rejected peer that accompanies the rejection reason, for example that the peer is not
- * in DNS.
- */
+/** The detail about a peer that accompanies a rejection reason, such as that it is not in DNS. */
 
 import { NOT_LISTED_YET } from '../../core/policy/reason.ts';
 import { listingOf, type Source } from '../../core/policy/source.ts';
@@ -22,10 +19,7 @@ const podsText: PeerText = ({ peer, unlisted }) =>
 const bothText: PeerText = ({ peer, unlisted }) =>
   unlisted === true ? `${peer.address} is not in DNS, and is not a pod that admit.pods selects` : undefined;
 
-/**
- * Returns the PeerText for a fence that does not run in a gateway. The wording depends on whether the fence's peers are
- * listed by DNS, by the API server or by both.
- */
+/** For a fence that does not run in a gateway. */
 export function peerTextOf(sources: readonly Source[]): PeerText {
   return { dns: dnsText, pods: podsText, both: bothText }[listingOf(sources)];
 }

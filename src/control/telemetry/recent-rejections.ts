@@ -73,9 +73,7 @@ export interface RecentRejections {
   /** The senders of rejected inbound traffic in the last hour. */
   foreignTraffic(nowMs: number): ForeignTrafficReading;
   evictions(): Evictions;
-  /**
-   * The number of rejections that arrived too fast to be recorded. The counts in these tables omit those rejections.
-   */
+  /** The number of rejections that arrived too fast to be recorded in these tables. */
   skippedCount(): number;
 }
 

@@ -17,10 +17,7 @@ export interface AddressRules {
 
 export const NO_ADDRESS_RULES: AddressRules = { misnamed: [], shared: [] };
 
-/**
- * Computing the address rules iterates over all members, so the result is cached. The cache is used for this long even
- * if a member changes.
- */
+/** Computing the rules iterates over all members, so they are cached for this long even if a member changes. */
 const CHANGED_AGE_MS = 1_000;
 
 /**
@@ -30,9 +27,7 @@ const CHANGED_AGE_MS = 1_000;
  */
 const AGE_MS = 10_000;
 
-/**
- * Returns a function that gives the current address rules. The function returns the same object until the rules change.
- */
+/** The returned function gives the same object until the rules change. */
 export function trackAddressRules(
   members: Members,
   foreign: ForeignTable,

@@ -43,10 +43,7 @@ export class DuplicateIds {
     this.#contests = new BoundedTable(limit);
   }
 
-  /**
-   * Records an update of an instance. `tableKey` identifies the hash ring and the ID. `previous` is the instance's
-   * entry before the update.
-   */
+  /** `tableKey` identifies the hash ring and the ID. `previous` is the instance's entry before the update. */
   record(tableKey: string, next: Pick<Heartbeat, 'address' | 'timestamp'>, previous: Heartbeat, atMs: number): void {
     let contest = this.#contests.get(tableKey);
     if (contest === undefined || atMs - contest.lastMs > OVERWRITES.keptMs) {

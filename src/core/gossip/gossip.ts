@@ -1,7 +1,4 @@
-/**
- * Basic types for gossip: the frame that a message came from (FrameSource), and the name, address and port of a member
- * (Tuple).
- */
+/** The basic types of gossip. */
 import type { Direction, Kind, LabelState } from '../policy/decide.ts';
 import { formatAddress, parseAddress } from '../protocol/address.ts';
 import type { Transport } from '../protocol/stream-header.ts';
@@ -15,10 +12,7 @@ export interface FrameSource {
   readonly kind: Kind;
   /** The remote member, regardless of whether that member or our app opened the connection. */
   readonly peer: { readonly address: string; readonly port: number };
-  /**
-   * Which kind of cluster label the frame carries, such as ours, a foreign one or none. A response on a stream inherits
-   * this value from its request.
-   */
+  /** A response on a stream inherits this value from its request. */
   readonly labelState: LabelState;
   /** The label's bytes, chosen by the sender; empty without a label. */
   readonly label: Uint8Array;
@@ -33,10 +27,6 @@ export function isFromPeer({ direction, answer }: Pick<FrameSource, 'direction' 
   return (direction === 'inbound') !== answer;
 }
 
-/**
- * Whether the frame is part of our own ring's gossip: it reached its recipient, and carried our cluster label or no
- * label.
- */
 export function isOwnGossip({ rejected, labelState }: FrameSource): boolean {
   return !rejected && (labelState === 'own' || labelState === 'none');
 }
@@ -95,9 +85,7 @@ export function tupleOf(name: string, { Addr, Port }: { readonly Addr: Uint8Arra
   return { name, address: addressText(Addr), port: Port };
 }
 
-/**
- * Returns a map key for a member. The name comes last, so that a crafted name cannot collide with another member's key.
- */
+/** The name comes last, so that a crafted name cannot collide with another member's key. */
 export function tupleKey({ name, address, port }: Tuple): string {
   return `${endpointKey(address, port)} ${name}`;
 }

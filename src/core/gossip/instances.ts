@@ -51,15 +51,9 @@ export interface KvInstance extends RingInstance {
   readonly ip: string | undefined;
   readonly firstSeenMs: number;
   readonly lastSeenMs: number;
-  /**
-   * Whether the fence first saw the instance during the warm-up after the fence started. Such an instance does not
-   * count as new.
-   */
+  /** Whether the fence first saw the instance during its warm-up. Such an instance does not count as new. */
   readonly atStart: boolean;
-  /**
-   * Whether the instance comes from another ring. The fence assumes so if the instance registered long before the fence
-   * first saw it.
-   */
+  /** Assumed if the instance registered long before the fence first saw it (REGISTERED_BEFORE_MS). */
   readonly fromOtherRing: boolean;
   /** When a member was last seen at the instance's address, or 0 if never. */
   readonly memberMs: number;
@@ -72,18 +66,11 @@ export interface KvInstance extends RingInstance {
   readonly latestTimestamp: number;
   /** When a new heartbeat last arrived, or 0 if never. */
   readonly heartbeatMs: number;
-  /**
-   * The time of the last new heartbeat from outside the allowlist, or 0 if there was none. An instance is outside the
-   * allowlist if its name or address does not match.
-   */
+  /** When a new heartbeat last arrived while `outside` was set, or 0 if never. */
   readonly outsideBeatMs: number;
   readonly outside: Outside | undefined;
 }
 
-/**
- * Describes a KV pair in gossip. It says whether the value is a full copy or a partial update, and which hash ring
- * instances in the value reach our app.
- */
 interface PairView {
   /** Whether quarantine strips the instance before it reaches the app. */
   strips(instance: RingInstance): boolean;
@@ -235,8 +222,7 @@ export class Instances {
     if (same?.state !== instance.state) this.changes++;
     if (known !== undefined) this.duplicateIds.record(tableKey, instance, known, atMs);
     const isNewHeartbeat = same !== undefined && instance.timestamp > same.latestTimestamp;
-    // `beatsOutside` is true for a new heartbeat from an instance whose name or address does not match the allowlist. A
-    // higher timestamp normally means a new heartbeat. But peers may still relay old heartbeats for a newly seen
+    // A higher timestamp normally means a new heartbeat. But peers may still relay old heartbeats for a newly seen
     // instance. So for the first JUST_NAMED_MS, a heartbeat counts only if it was sent after the fence first saw the
     // instance.
     const beatsOutside =

@@ -27,9 +27,7 @@ export function mismatchText(peer: string | undefined): string {
 export interface KeyFit {
   /** Records an attempt to decrypt a frame. `opened` is true if it succeeded. */
   note(source: FrameSource, opened: boolean): void;
-  /**
-   * Call this when the key files change. It discards the decryption results that were recorded with the previous keys.
-   */
+  /** Discards the results that were recorded with the previous keys. */
   keysChanged(): void;
   mismatch(nowMs: number): boolean;
   /** When a frame last failed to decrypt while the keys counted as wrong, or 0 if never. */
@@ -38,9 +36,7 @@ export interface KeyFit {
   fittingPeer(nowMs: number): string | undefined;
 }
 
-/**
- * Calls `onChange` when a frame shows that the fence's keys no longer match the ring's keys, or that they match again.
- */
+/** Calls `onChange` when a frame shows that the keys no longer match the ring's, or that they match again. */
 export function createKeyFit(onChange: (mismatch: boolean) => void): KeyFit {
   let misses = 0;
   let missedMs = 0;

@@ -36,19 +36,13 @@ export type MemberState = keyof typeof NODE_STATE;
 const STATES = Object.keys(NODE_STATE) as MemberState[];
 
 export interface Member {
-  /**
-   * The member's name, decoded with decodeText. That function never turns two different byte sequences into the same
-   * string.
-   */
+  /** Decoded with decodeText, which never turns two different byte sequences into the same string. */
   readonly name: string;
   readonly address: string;
   readonly port: number;
   readonly state: MemberState;
   readonly incarnation: number;
-  /**
-   * The memberlist protocol versions that the member supports. Undefined if no message had a complete Vsn field (six
-   * numbers).
-   */
+  /** The member's memberlist protocol versions. Undefined if no message had a complete Vsn field. */
   readonly protocol: Versions | undefined;
   /** The versions of the app's own protocol on top of memberlist. */
   readonly delegate: Versions | undefined;
@@ -76,14 +70,10 @@ export interface Member {
    * member's leave message, so reports ignore `outside` while this is set.
    */
   readonly mayHaveLeft?: boolean;
-  /**
-   * Set if this member was introduced by another ring's member table. The value is the peer that sent that table
-   * (other-rings-table.ts).
-   */
+  /** The peer whose member table, which is another ring's, introduced this member (other-rings-table.ts). */
   readonly broughtBy: FrameSource['peer'] | undefined;
 }
 
-/** The minimum, maximum and current version of a protocol. */
 interface Versions {
   readonly min: number;
   readonly max: number;
@@ -231,10 +221,7 @@ export class Members {
       if (!names.has(member.name) && atMs - member.lastSeenMs > REAPED_MS) this.#change(member, 'dead', atMs);
   }
 
-  /**
-   * Returns all members except our app, whatever their state. Entries that have an earlier name of our app are also
-   * left out.
-   */
+  /** Returns the members in any state, except our app and entries with an earlier name of our app. */
   others(): Member[] {
     const isApp = ({ name, address, port }: Member) => this.isApp(name) || this.#options.isLocal(address, port);
     return this.#table.values().filter((member) => !isApp(member));
@@ -332,7 +319,6 @@ function hasBadVersions(versions: Uint8Array): boolean {
   return versions.length >= 3 && (min === 0 || max === 0 || min > max);
 }
 
-/** The versions in `Vsn`; undefined when it has fewer than six numbers. */
 function versionsOf(bytes: Uint8Array): { readonly protocol: Versions; readonly delegate: Versions } | undefined {
   if (bytes.length < 6) return undefined;
   const [pMin = 0, pMax = 0, pCurrent = 0, dMin = 0, dMax = 0, dCurrent = 0] = bytes;
@@ -397,10 +383,7 @@ export interface GossipSigns {
   readonly isOtherPod?: boolean | undefined;
   /** Whether the member or hash ring instance belonged to our ring and has died (former-members.ts). */
   readonly isFormer?: boolean | undefined;
-  /**
-   * Set to `address` if the address of the member or hash ring instance is not allowed, and to `name` if its name is
-   * not allowed. If neither is allowed, the value is `address`.
-   */
+  /** `address` if the address is not allowed, and otherwise `name` if the name is not. */
   readonly outside?: Outside | undefined;
   readonly isMisnamed?: boolean | undefined;
 }

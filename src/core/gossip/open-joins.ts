@@ -10,10 +10,7 @@ import { hexOf } from '../protocol/codec/text.ts';
 import { BoundedTable } from './bounded.ts';
 import { type FrameSource, isFromPeer, isOwnGossip } from './gossip.ts';
 
-/**
- * The details that the fence keeps from a frame, so that it can later contact the same peer, or the app, over the same
- * transport.
- */
+/** What the fence keeps from a frame, to contact the same peer, or the app, over the same transport later. */
 export interface Contact {
   readonly address: string;
   readonly transport: 'native' | 'dskit' | 'alertmanager';
@@ -32,10 +29,6 @@ export interface OpenJoin extends Contact {
   readonly otherLabel?: string;
 }
 
-/**
- * Returns the details needed to contact the frame's peer later. Returns undefined if the frame uses TLS or an unknown
- * transport.
- */
 export function contactOf({ peer: { address }, transport, atMs }: FrameSource): Contact | undefined {
   return transport === 'tls' || transport === 'unknown' ? undefined : { address, transport, atMs };
 }
@@ -85,10 +78,7 @@ export class OpenJoins {
     if (!isFromPeer(source)) this.#unanswered = undefined;
   }
 
-  /**
-   * Returns the last join from a peer, if the app has not written a member table since that join. Each join is returned
-   * only once.
-   */
+  /** Returns the last join from a peer once, if the app has not written a member table since. */
   takeUnanswered(): Contact | undefined {
     const contact = this.#unanswered;
     this.#unanswered = undefined;

@@ -168,10 +168,7 @@ export class PartitionRings {
     }));
   }
 
-  /**
-   * Removes the partition rings that gossip has not mentioned since `beforeMs`. Also removes tombstones from before
-   * `beforeMs`.
-   */
+  /** Removes the rings that gossip has not mentioned since `beforeMs`, and the tombstones from before it. */
   prune(beforeMs: number): void {
     this.#rings.prune(({ lastSeenMs }) => lastSeenMs < beforeMs);
     for (const { partitions, owners } of this.#rings.values()) {

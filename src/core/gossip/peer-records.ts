@@ -35,9 +35,7 @@ const RECORD_DOUBLES = RECORD_BYTES / 8;
 const PORT_INT = 1;
 const ADDRESS_AT = 8;
 
-/**
- * Another thread may give a slot a new key while a reader is reading it. The reader then tries again, up to this limit.
- */
+/** How often a reader tries again if another thread gives the slot a new key during the read. */
 const READ_TRIES_MAX = 4;
 
 /**
@@ -167,9 +165,7 @@ export class Records {
     return Atomics.load(this.#header, EVICTIONS) >>> 0;
   }
 
-  /**
-   * When a record was last evicted early or could not be stored, or 0 if never. Records of unknown peers do not count.
-   */
+  /** When a record was last evicted early or could not be stored, or 0. Those of unknown peers do not count. */
   lastLossMs(): number {
     return this.#headerDoubles[LOST_AT] as number;
   }
@@ -416,7 +412,7 @@ export function releaseLock(cells: Int32Array, at: number, token: number): void 
 
 const WORD_BITS = 32;
 
-/** Returns the size of the UsedSlots bitmap in bytes. `slots` is a multiple of 8. */
+/** `slots` is a multiple of 8. */
 export function usedSlotsBytes(slots: number): number {
   return Math.ceil(slots / WORD_BITS) * 4;
 }

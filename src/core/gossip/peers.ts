@@ -60,10 +60,7 @@ interface Memory {
 
 /** All addresses are 16 bytes long. */
 export interface PeerTable {
-  /**
-   * Returns a handle for a peer that sends many frames. The handle keeps a reference to `address`, so the caller must
-   * not modify it.
-   */
+  /** For a peer that sends many frames. The handle keeps `address`, so the caller must not modify it. */
   handle(address: Uint8Array, port: number): PeerHandle;
   recall(address: Uint8Array, nowMs: number): Memory;
   /** Returns when the address last sent our label, or 0 if never. */
@@ -195,10 +192,7 @@ function memoryOf(bits: number): Memory {
   };
 }
 
-/**
- * The maximum number of attempts to read a record. A read must be repeated if another thread reuses the record for a
- * different peer during the read.
- */
+/** A read must be repeated if another thread reuses the record for a different peer meanwhile. */
 const MEMORY_TRIES_MAX = 4;
 
 /** One bit flag for each field of the `Memory` interface. */
@@ -210,7 +204,6 @@ export const MEMORY = { proven: 1, foreign: 2, ambiguous: 4 } as const;
  */
 export const STAMP_FRESH_MS = 100;
 
-/** Computes the MEMORY flags from a record's timestamps. */
 function memoryBits(
   own: number,
   foreign: number,

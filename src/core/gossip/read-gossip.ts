@@ -77,9 +77,7 @@ export function* inspectPacket(
   return { messages: messages.length, failures, excerpt: () => excerptOf(plain, messages, keys) };
 }
 
-/**
- * `keys` has one entry per message: the key of the message's dskit KV pair, or undefined if the message has no pair.
- */
+/** `keys` has one entry per message: the key of its dskit KV pair, if it has one. */
 function excerptOf(plain: Uint8Array, messages: readonly Message[], keys: readonly (string | undefined)[]): string {
   const excerpt = new Excerpt();
   for (const [i, message] of messages.entries()) {
@@ -214,9 +212,7 @@ export const STREAM_BUDGET: StreamBudget = {
  * usually at most one failure.
  */
 const FAILURES_MAX = 8;
-/**
- * The maximum number of member names collected from one push/pull. The largest known rings have a few thousand members.
- */
+/** Limits the member names that are collected from one push/pull. The largest known rings have a few thousand. */
 const TABLE_NAMES_MAX = 10_000;
 
 /** Enough for the header of a push/pull, even if it is compressed with LZW. */
@@ -340,8 +336,7 @@ class StreamInspection {
   }
 
   #noteFrame(start: Uint8Array, form: SealForm | undefined): void {
-    // A fence also sends pings of its own. Those pings do not show whether the sender's app uses cluster labels, or how
-    // that app encrypts. So do not record them as frames from the app.
+    // As in `inspectPacket`.
     if (!isFencePing(start)) this.#gossip.frame(this.#source, form);
   }
 
@@ -429,10 +424,7 @@ function createTableReader(visitor: StreamVisitor): StreamReader {
   return createStreamReader(visitor, { userBytes: Number.POSITIVE_INFINITY });
 }
 
-/**
- * Inspection buffers a user message from a stream in order to read its dskit KV pair. This is the maximum size of such
- * a message.
- */
+/** The maximum size of a stream's user message, which inspection must buffer to read its dskit KV pair. */
 const USER_MESSAGE_HELD_BYTES = 1024 * 1024;
 
 function collectsUser(source: Pick<FrameSource, 'transport'>, bytes: number): boolean {
@@ -447,7 +439,6 @@ function isRead(state: StreamProgress['state'], wantsUser: boolean): boolean {
   return state === 'done' || state === 'failed' || (state === 'body' && !wantsUser);
 }
 
-/** Follows one direction of a stream on the data path, to determine how many bytes must be passed to inspection. */
 export function createStreamInterest(source: Pick<FrameSource, 'transport'>): StreamInterest {
   return new StreamInterest(source);
 }
@@ -460,10 +451,7 @@ export function createStreamInterest(source: Pick<FrameSource, 'transport'>): St
 class StreamInterest {
   readonly #reader;
   #wantsUser = false;
-  /**
-   * Collects the header of an encrypted message, which gives the message's size. Undefined if the message is not
-   * encrypted.
-   */
+  /** Collects the header of an encrypted message, which gives its size. Undefined for a plaintext message. */
   #sealed: ByteQueue | undefined;
   #isCompressed = false;
   #bytes = 0;

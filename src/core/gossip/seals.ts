@@ -46,15 +46,8 @@ interface SealsOptions {
    * response has shown whether decryption works.
    */
   readonly peers: number;
-  /**
-   * How long an observed frame or response is used to decide whether the app and a peer can decrypt each other's
-   * gossip.
-   */
+  /** How long an observed frame or response counts. */
   readonly windowMs: number;
-  /**
-   * Called when a peer's state changes to `apart`, which means that the app or the peer could not decrypt the other's
-   * streams.
-   */
   onApart(peer: SealedPeer): void;
 }
 
@@ -177,10 +170,7 @@ interface SealingHere {
   readonly reseal: boolean;
 }
 
-/**
- * Returns one sentence which explains that the app cannot decrypt a peer's gossip, or that the peer cannot decrypt the
- * app's.
- */
+/** Explains in one sentence which side cannot decrypt the other's gossip. */
 export function apartText({ address, byApp, byPeer, frames }: SealedPeer, here: SealingHere): string {
   const who = [
     ...(byApp === 'refused' ? [`the app could not decrypt gossip from ${address}`] : []),

@@ -6,10 +6,7 @@ import { endpointKey, type FrameSource, isFromPeer, isOwnGossip } from './gossip
 
 /** What is known about one sender. A timestamp is 0 if the sender has never sent a frame of that kind. */
 interface SenderRecord {
-  /**
-   * Which cluster label the last frame had: ours, a foreign one, none, and so on. Responses on a TCP stream are
-   * ignored, because they never carry a label.
-   */
+  /** That of the last frame. Responses on a TCP stream are ignored, because they never carry a label. */
   labelState: LabelState | undefined;
   /** Whether the associated data of the last decrypted frame included the cluster label. */
   sealForm: SealForm | undefined;
@@ -23,16 +20,12 @@ interface SenderRecord {
   ownMs: number;
   /** When the sender last sent our own ring's gossip over TCP. */
   ownStreamMs: number;
-  /**
-   * When the sender last sent our own ring's gossip, not counting responses on a TCP stream, which never carry a label.
-   */
+  /** Like `ownMs`, but without responses on a TCP stream. */
   ownRequestMs: number;
   lastMs: number;
 }
 
-/**
- * A wildcard port in a key. It is needed because the source port of an inbound connection does not identify the member.
- */
+/** A wildcard port in a key, because the source port of an inbound connection does not identify the member. */
 export const ANY_PORT = 0;
 
 export class SenderTable {
@@ -52,10 +45,6 @@ export class SenderTable {
     return this.#table.evictions;
   }
 
-  /**
-   * Records a frame from a peer. If the frame was decrypted, `form` says whether its associated data included the
-   * cluster label.
-   */
   frame(source: FrameSource, form: SealForm | undefined): void {
     if (!isFromPeer(source)) return;
     const { address, port } = source.peer;

@@ -70,9 +70,7 @@ import { ANY_PORT, SenderTable } from './senders.ts';
 import { WrongAddresses } from './wrong-addresses.ts';
 
 export interface GossipViewOptions {
-  /**
-   * When the fence started. It then spends a warm-up period (`warmUpMs`) learning which members are ours (MergeWatch).
-   */
+  /** When the fence started, and with it the warm-up (MergeWatch). */
   readonly startedMs: number;
   /** Whether the app was already gossiping when the fence started. Defaults to false. */
   readonly foundRunning?: boolean | undefined;
@@ -103,9 +101,7 @@ export interface GossipViewOptions {
   isAppPort?: IsLocal | undefined;
   /** Recognises the members that the app connects to without passing through the fence. By default there are none. */
   isUnfenced?: IsUnfenced;
-  /**
-   * Whether quarantine is active. If it is, our app does not see the entries that quarantine strips. Defaults to false.
-   */
+  /** If true, our app does not see the entries that quarantine strips. Defaults to false. */
   quarantining?(): boolean;
   /**
    * Which members quarantine strips. By default, it strips every foreign member, whether gossip or the allowlist shows
@@ -198,10 +194,7 @@ export class GossipView {
   #appStateSize: AppStateSize | undefined;
   #otherPodSighting: Contact | undefined;
   #declaredLeft: QuarantineScope['declaredLeft'];
-  /**
-   * The most recent member or dskit instance that the fence found in the app's state although it belongs to another
-   * ring's pod.
-   */
+  /** The member or dskit instance of another ring's pod that the fence last found in the app's state. */
   lastMet: { readonly name: string; readonly address: string; readonly atMs: number } | undefined;
   /** The suspected and proven foreign members that appear in our own ring's gossip. */
   readonly foreignMembers: ForeignMembers;
@@ -242,10 +235,7 @@ export class GossipView {
     this.#members.changes + this.#merge.changes + this.#instances.changes + this.#senders.changes;
   /** The number of members in gossip, in any state. */
   readonly size = () => this.#members.size;
-  /**
-   * A member may send from an address that it does not advertise. Given such an address, returns the record of that
-   * member.
-   */
+  /** Returns the member that sends from this address without advertising it. */
   readonly secondAddress = (address: string) => this.#secondAddresses.of(address);
   /**
    * Returns the time of the last TCP ping with our label from this address to the app, or 0 if there was none. Only TCP
@@ -256,7 +246,6 @@ export class GossipView {
   readonly member = (name: string): Member | undefined => this.#members.get(name);
   /** The instance IDs that several running processes use. */
   readonly duplicateIds = (nowMs: number) => this.#instances.duplicateIds.all(nowMs);
-  /** The state of a member; undefined for an unknown name. */
   readonly stateOf = (name: string) => this.#members.get(name)?.state;
 
   constructor(options: GossipViewOptions) {
@@ -316,10 +305,7 @@ export class GossipView {
     this.foreignMembers = new ForeignMembers({ ...tables, senders, ownPods, addressRules: this.#addressRules });
   }
 
-  /**
-   * Records that a frame arrived or left. Call this before the methods that record the frame's content. If a key
-   * decrypted the frame, `form` is the associated data that it was encrypted with.
-   */
+  /** Call this before the methods that record the frame's content. `form` is set if a key decrypted the frame. */
   frame(source: FrameSource, form: SealForm | undefined): void {
     this.#senders.frame(source, form);
     this.foreignMembers.frame(source);
@@ -537,10 +523,6 @@ export class GossipView {
       .map(({ name, port }) => ({ name, address, port }));
   }
 
-  /**
-   * Returns the alive members that gossip on a port that the nftables rules do not cover. The app's connections to them
-   * bypass the fence.
-   */
   onOtherPorts(nowMs: number): readonly Tuple[] {
     return this.#otherPorts.all(nowMs);
   }
@@ -617,9 +599,7 @@ export class GossipView {
     return this.#merge.warmingUp(nowMs);
   }
 
-  /**
-   * Returns the quarantine rules, which are at most about a second old. Returns the same object until the rules change.
-   */
+  /** The rules are at most about a second old, and the same object until they change. */
   quarantineRules(nowMs: number): QuarantineRules {
     return this.#quarantineRules(nowMs);
   }
@@ -637,11 +617,7 @@ export class GossipView {
     this.#declaredLeft = members.length === 0 ? undefined : members.map(({ name }) => name);
   }
 
-  /**
-   * Returns the addresses that the allowlist must treat specially: those that several members share, and those whose
-   * members match no name pattern. The result is at most about a second old. Returns the same object until the
-   * addresses change.
-   */
+  /** The rules are at most about a second old, and the same object until they change. */
   addressRules(nowMs: number): AddressRules {
     return this.#addressRules(nowMs);
   }
@@ -686,7 +662,6 @@ export class GossipView {
     return this.#options.wallTime?.(ms) ?? ms;
   }
 
-  /** Returns the members and instances that belonged to our ring and have died. */
   #former(nowMs: number): (Member | KvInstance)[] {
     const found = formerAmong({
       nowMs,
@@ -717,10 +692,7 @@ export class GossipView {
     this.lastMet = { ...member, atMs: source.atMs };
   }
 
-  /**
-   * Returns the rules by which quarantine strips members and dskit instances from gossip at `atMs`. Undefined while
-   * quarantine is off.
-   */
+  /** Undefined while quarantine is off. */
   quarantineSet(atMs: number): QuarantineSet | undefined {
     if (this.#options.quarantining?.() !== true) return undefined;
     const rules = this.#quarantineRules(atMs);

@@ -58,10 +58,7 @@ export interface Gateway {
   pods(): readonly LocalPod[];
   /** The progress with each local pod, including the siblings that `pods` omits. */
   progress(): readonly FenceProgress[];
-  /**
-   * Returns the gossip ports that are left without a fence. A pod on this node listens on each of them, but has a fence
-   * only on another port.
-   */
+  /** The gossip ports on which a local pod listens, although it has a fence only on another port. */
   unfencedPorts(): readonly UnfencedPort[];
   /** The selected pods of all nodes. */
   members(): readonly PlannedMember[];
@@ -72,14 +69,9 @@ export interface Gateway {
   /** Call it when a pod's own fence has responded at `address`. That counts while the API server is unreachable. */
   onPodFound(uid: string, address: string): void;
   start(): void;
-  /**
-   * Closes all fences. The nftables rules stay in place, and decide which traffic passes until the next gateway starts.
-   */
+  /** Closes all fences. Their nftables rules stay, and decide which traffic passes until the next gateway starts. */
   stop(): Promise<void>;
-  /**
-   * Closes all fences, removes their nftables rules, and stops fencing pods permanently. Removing the rules may fail
-   * for some pods. Resolves with one line for each such pod, giving the pod's name and the reason.
-   */
+  /** Closes all fences and removes their nftables rules for good. Resolves with one line for each pod that fails. */
   retire(): Promise<readonly string[]>;
   isRetired(): boolean;
   /** Whether the current plans give no pod a fence, because Ringfence is off. */
@@ -96,14 +88,10 @@ export interface PlannedMember extends PodFacts {
 }
 
 interface CachedMember extends PlannedMember {
-  /**
-   * The pod exactly as the API server reported it. Each change produces a new object. The field `pod` is a copy with
-   * the known addresses filled in.
-   */
+  /** The pod as the API server reported it, as a new object after each change. `pod` adds the known addresses. */
   readonly apiPod: Pod;
   /** The GossipRing specs that the plan is based on, serialised for comparison. */
   readonly specs: string;
-  /** The gateway settings that the plan is based on. */
   readonly settings: GatewayFile;
 }
 
@@ -150,9 +138,6 @@ export function createGateway(options: GatewayOptions): Gateway {
     },
   };
 
-  /**
-   * Decides which fences each pod needs, on all nodes. Then passes each ring's members to `podLists` and `podIndex`.
-   */
   const planAllPods = (snapshot: ClusterSnapshot) => {
     const { pods, annotations, otherGateways, ringNames } = snapshot;
     isOff = snapshot.isOff;
@@ -199,7 +184,6 @@ export function createGateway(options: GatewayOptions): Gateway {
     options.podIndex?.update(changes, movedPods.updateSlices(snapshot.slices ?? []));
   };
 
-  /** Reads the current inputs, updates the plans, and starts applying them to the local pods. */
   const reconcile = () => {
     isReconcileQueued = false;
     const snapshot = options.cluster();
@@ -371,10 +355,7 @@ function sharedPlan(plan: PodPlan): PodPlan {
   return shared;
 }
 
-/**
- * Returns a lookup function that parses each GossipRing spec only once. If this Ringfence release cannot parse a spec,
- * the spec counts as empty.
- */
+/** Parses each GossipRing spec only once. A spec that this release cannot parse counts as empty. */
 function createSpecLookup({ specs = {} }: ClusterSnapshot): SpecOf {
   const read = new Map<string, ReturnType<SpecOf>>();
   return (ring) =>

@@ -25,10 +25,7 @@ export interface RingPolicies {
   readonly cluster: string;
   /** The NetworkPolicy objects, one for each namespace of the ring. */
   readonly policies: readonly NetworkPolicy[];
-  /**
-   * Why no policies could be generated. The text is printed after the ring's name, as in "<ring> has members with
-   * hostNetwork".
-   */
+  /** Why no policies could be generated. The text is printed after the ring's name. */
   readonly why: string | undefined;
 }
 
@@ -92,10 +89,7 @@ function selectorKeysOf(ring: RingSurvey, rings: readonly RingSurvey[], gateway:
   return keys.length > 0 && rings.some(sharesRelease) ? [...keys, APP_NAME_LABEL] : keys;
 }
 
-/**
- * Returns the Kubernetes labels with the given `keys`, if all members have the same values for them. Undefined if a
- * value differs or is missing, or if `keys` is empty.
- */
+/** Undefined unless `keys` is not empty, and all members have the same value for each of those labels. */
 function commonLabels(
   members: readonly SurveyedMember[],
   keys: readonly string[],
@@ -194,7 +188,6 @@ function knownPorts(
   });
 }
 
-/** Returns a warning if the policy lists more ports than the Amazon VPC CNI supports. */
 export function portLimitWarning({ spec }: NetworkPolicy): string | undefined {
   const { length } = spec.ingress.flatMap(({ ports }) => ports);
   if (length <= AWS_PORTS_MAX) return undefined;

@@ -53,9 +53,7 @@ export async function hasStaleAddress(
   return owners.some((owner) => owner !== uid && (!owners.includes(uid) || isListedThere(owner)));
 }
 
-/**
- * Whether this node has assigned the address only to this pod, and the address currently exists in a network namespace.
- */
+/** Whether this node has assigned the address only to this pod, and a network namespace has it now. */
 export async function isPlacedHere(
   { namespace, name, address }: Readonly<Record<'namespace' | 'name' | 'address', string>>,
   nodeAddresses: Pick<NodeAddresses, 'ownersOf'>,

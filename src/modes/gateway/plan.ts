@@ -31,10 +31,7 @@ export interface PodOrigin {
    * includes the app's name (umbrella.ts). An explicit ring name still takes precedence.
    */
   readonly hasAppName?: true;
-  /**
-   * Why the gateway puts this pod into no ring, although its app is in KNOWN_APPS. The text is printed after the pod's
-   * name.
-   */
+  /** Why the pod gets no ring, although its app is in KNOWN_APPS. The text is printed after the pod's name. */
   readonly whySkipped?: string;
   /**
    * Set while another running gateway has an older KNOWN_APPS table that lacks this app. The app then gets no fences on
@@ -79,27 +76,15 @@ export interface PodPlan {
   readonly suspendedRings?: readonly Membership[];
   /** The fences to run for the pod, one per ring. */
   readonly fences: readonly FenceConfig[];
-  /**
-   * The settings that cannot change while the fences run, serialised. If this value changes, the fences must be
-   * replaced.
-   */
+  /** The settings that cannot change while the fences run, serialised. A change replaces the fences. */
   readonly fixedSettings: string;
-  /**
-   * The stage that the gateway's settings or the annotations specify for each of `fences`, regardless of the
-   * GossipRing's spec.
-   */
+  /** The stage that the settings or annotations give for each of `fences`, regardless of the GossipRing's spec. */
   readonly configuredStages?: readonly (ConfiguredStage | undefined)[];
   /** Whether an annotation sets a stage for this pod's fences alone (`ownStage`), rather than for their whole ring. */
   readonly isStageAnnotated?: boolean;
-  /**
-   * Set if a GossipRing's spec conflicts with the pod's settings, and describes the conflict. In that case, only the
-   * stage from the spec applies.
-   */
+  /** How a GossipRing's spec conflicts with the pod's settings. Only the spec's stage applies then. */
   readonly specConflict?: string;
-  /**
-   * A new ring that this pod would belong to, but that the gateway refused because the namespace has reached its limit
-   * on rings.
-   */
+  /** A new ring of this pod that was refused, because the namespace has reached its limit on rings. */
   readonly ringOverLimit?: string;
   /** Why the pod is skipped. Undefined if it has fences. */
   readonly skipped: Skipped | undefined;
@@ -120,16 +105,10 @@ export interface Skipped {
 /** The name of the container in which a sidecar's fence runs (docs/install/sidecars.md). */
 export const FENCE_CONTAINER = 'ringfence';
 
-/**
- * Returns the GossipRing spec that the gateway applies to a ring, together with the cluster labels from the
- * GossipRing's status.
- */
+/** Returns the GossipRing spec that applies to a ring, with the cluster labels from the GossipRing's status. */
 export type SpecOf = (ring: string) => (RingSpec & RingLabels) | undefined;
 
-/**
- * Returns the pod's plan. `isCoordinated` is true if the gateways elect a leader, which they do if the Helm chart
- * installed them.
- */
+/** `isCoordinated` is true if the gateways elect a leader, which they do if the Helm chart installed them. */
 export function planPod(
   known: PodFacts,
   gateway: GatewayFile,
@@ -300,11 +279,7 @@ export function hasSidecar({ containers }: Pod): boolean {
   return containers.some(({ name }) => name === FENCE_CONTAINER);
 }
 
-/**
- * Returns one fence per ring, in the format of the configuration file. `isDiscovered` says, for each ring, whether the
- * gateway discovered the ring by itself. The settings of such a ring are adjusted so that it can start at `observe`
- * (discovered-rings.ts).
- */
+/** Returns one fence per ring, in the format of the configuration file. For `isDiscovered`, see discovered-rings.ts. */
 function fenceFilesOf(
   pod: Pod,
   rings: readonly Membership[],

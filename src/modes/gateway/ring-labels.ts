@@ -17,10 +17,7 @@ export interface RingLabels {
 
 type FenceLabels = Pick<FenceConfig, keyof RingLabels>;
 
-/**
- * Reads the RingLabels fields from a GossipRing's status, or from the gateway's cache on disk (pod-file.ts). Omits any
- * field that is missing or invalid.
- */
+/** Reads the fields from a GossipRing's status or from the pod file, and omits those that are invalid. */
 export function readRingLabels({
   label,
   secondLabel,
@@ -40,7 +37,6 @@ function isLabel(value: unknown): value is string {
   return typeof value === 'string' && value !== '' && Buffer.byteLength(value) <= LABEL_MAX_BYTES;
 }
 
-/** Returns a copy of `fields` without the label fields. */
 export function withoutLabels<Fields extends { readonly [Key in keyof RingLabels]?: unknown }>(
   fields: Fields,
 ): Omit<Fields, keyof RingLabels> {

@@ -64,10 +64,7 @@ export interface UnusedFence {
 
 /** What we learned about a member's fence by querying the admin API at the member's address. */
 export type FenceReport =
-  /**
-   * The member has a fence. That fence reports our cluster label, and its app is the member that gossip lists at the
-   * address.
-   */
+  /** The fence reports our cluster label, and its app is the member that gossip lists at the address. */
   | {
       readonly outcome: 'fence';
       readonly atMs: number;
@@ -179,10 +176,7 @@ export interface Evidence extends GossipSigns {
   readonly fenced: boolean;
 }
 
-/**
- * How long a member may keep sending after it has announced that it is leaving (serf config.go, LeavePropagateDelay: 5
- * s).
- */
+/** How long a member may keep sending after announcing that it is leaving (serf's LeavePropagateDelay). */
 const LEAVING_MS = 5_000;
 
 export type PeerFacts = Pick<PeerRecord, 'address' | 'port' | 'ambiguous' | 'lastOwnMs'> & {
@@ -203,10 +197,7 @@ export interface EvidenceSources {
    * reports an alive or suspect member there.
    */
   readonly optional?: ReadonlySet<string> | undefined;
-  /**
-   * The unused second addresses in `listed` (spare-addresses.ts). DNS can list two addresses for one member, but the
-   * member gossips at only one of them.
-   */
+  /** The unused second addresses in `listed` (spare-addresses.ts). */
   readonly spare: ReadonlySet<string>;
   readonly records: readonly PeerFacts[];
   readonly admission: Admission;
@@ -341,9 +332,7 @@ function evidenceOf(
   };
 }
 
-/**
- * Returns when the address last sent our cluster label. Returns 0 if that happened before this member got the address.
- */
+/** When the address last sent our cluster label, or 0 if that was before this member got the address. */
 function ownFrameMs(member: MemberView | undefined, record: PeerFacts | undefined): number {
   const lastMs = record?.lastOwnMs ?? 0;
   return lastMs >= (member?.addressSinceMs ?? 0) ? lastMs : 0;
@@ -441,10 +430,7 @@ export interface StaleDestination {
 }
 
 interface StaleDestinationTracker {
-  /**
-   * Records the addresses that DNS lists now. Changes are detected by array identity, so pass the same array until the
-   * list changes.
-   */
+  /** Changes are detected by array identity, so pass the same array until the list changes. */
   note(listed: readonly string[], nowMs: number): void;
   isEmpty(): boolean;
   /** Returns the addresses that our app has sent to after they were removed from DNS, most recent first. */

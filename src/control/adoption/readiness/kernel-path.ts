@@ -17,10 +17,6 @@ import { hasForeignFence, mayBeForeignMember } from './ownership.ts';
 import { isWithinWindow, type Situation } from './situation.ts';
 import { membersText } from './texts.ts';
 
-/**
- * After the fence has rejected a frame, connections must go through the fence for this long before they may use the
- * kernel path again.
- */
 export const CLOSED_AFTER_REJECTION_MS = 60_000;
 
 /**
@@ -37,10 +33,7 @@ export interface KernelPathFacts {
   readonly isDskit: boolean;
   readonly isAppUp: boolean;
   readonly hasSecondLabel: boolean;
-  /**
-   * Whether the fence is waiting to enter a higher stage, either because its target stage is higher or because it
-   * advances automatically (`stage: auto`).
-   */
+  /** Whether the fence is waiting to enter a higher stage, because of its target stage or `stage: auto`. */
   readonly isAdvancing: boolean;
   /**
    * Whether a merge alarm or warning is active, or quarantine still has to remove another cluster's instance from a

@@ -61,9 +61,8 @@ export function marksOf(situation: Situation, stage: Stage = situation.stage): D
 }
 
 /**
- * Whether the member's gossip reaches the app. Fences set a DSCP mark on their gossip, but a missing mark matters only
- * for such a member. For any other member, a missing mark proves nothing, and an outage of the fence would not make
- * things worse.
+ * Whether the member's gossip reaches the app. A missing mark matters only for such a member. For any other member, a
+ * missing mark proves nothing, and an outage of the fence would not make things worse.
  */
 function reachesApp({ ownMs, unlabelled, admitted }: Evidence, { stage }: Situation): boolean {
   return ownMs > 0 || (unlabelled !== undefined && admitted && stage !== 'enforce');
@@ -71,9 +70,9 @@ function reachesApp({ ownMs, unlabelled, admitted }: Evidence, { stage }: Situat
 
 /**
  * Returns the members that would be put at risk by advancing to stage `to`. At a later stage, the fences may add a
- * cluster label that the apps do not support. The kernel fallback then relies on the DSCP mark that fences set on their
- * gossip. If a member's gossip arrives without that mark, gossip with that member stops whenever a fence is down. The
- * result is empty if that risk already exists at the current stage.
+ * cluster label that the apps do not support. The kernel fallback then relies on DSCP marks. If a member's gossip
+ * arrives without that mark, gossip with that member stops whenever a fence is down. The result is empty if that risk
+ * already exists at the current stage.
  */
 export function exposedByStep(to: Stage, situation: Situation): readonly Evidence[] {
   const isExposed = (marks: DscpArrivals | undefined): marks is DscpArrivals =>

@@ -1,7 +1,6 @@
 /**
  * Pure functions that decide from the evidence whether a stage change is safe. If evidence is missing, the result is
- * `unknown`, never safe. This file starts with the types and the overall verdict. The checks of the whole ring follow,
- * and then the checks of each member.
+ * `unknown`, never safe.
  */
 
 import { appLabelMismatch } from '../../../core/gossip/app-label.ts';
@@ -77,10 +76,7 @@ export const OBJECTION_CODES = [
   'members_unknown',
   /** The fence has monitored traffic for less than `memory.window`. This problem concerns the whole ring. */
   'window_short',
-  /**
-   * The fence evicted peer addresses or members from a full table within the last `memory.window`. This problem
-   * concerns the whole ring.
-   */
+  /** A full table evicted peers or members within `memory.window`. This problem concerns the whole ring. */
   'memory_evicted',
   /** Gossip is encrypted, and the fence has no keys to encrypt its pings. This problem concerns the whole ring. */
   'sealed_without_keys',
@@ -120,10 +116,7 @@ export interface Objection {
 export interface Step {
   readonly to: Stage;
   readonly readiness: Readiness;
-  /**
-   * The problems that block the stage change, up to OBJECTIONS_MAX. Those that are known to cut a member off come
-   * first.
-   */
+  /** Up to OBJECTIONS_MAX. Those that are known to cut a member off come first. */
   readonly against: readonly Objection[];
   readonly againstTotal: number;
   /** How long until all blocking problems have cleared. Set only if they all clear without any action. */
@@ -238,10 +231,7 @@ export function longestWait(all: readonly { readonly waitMs?: number | undefined
   return all.reduce((longest, { waitMs = 0 }) => Math.max(longest, waitMs), 0);
 }
 
-/**
- * Records that a blocking problem is expected to clear at `endMs`. If that time has already passed, no wait time is
- * set.
- */
+/** Records that a blocking problem is expected to clear at `endMs`, unless that time has passed. */
 function endingAt(endMs: number, objection: Objection, { nowMs }: Situation): Objection {
   return endMs >= nowMs ? { ...objection, waitMs: endMs - nowMs } : objection;
 }
@@ -504,7 +494,6 @@ function outdatedFence(row: Evidence, situation: Situation): Objection | undefin
   return endingWithAnswer(objectionTo(row, 'fence_unknown', false, outdatedText(fence)), situation);
 }
 
-/** Checks each member, and returns the problems that block lowering the stage to `to`. */
 function stepDownObjections(to: Stage, rows: readonly Evidence[], situation: Situation): Objection[] {
   return rows.filter(isMember).flatMap((row) => checkStepDown(to, row, situation) ?? []);
 }

@@ -8,9 +8,6 @@
  * - The app has not sent a full-size datagram recently.
  * - A link further along the path has a lower MTU that the kernel has not learned.
  * - The fence runs in listen mode.
- *
- * RejectionMemory stores the rejections that the forwarding code reports. `rejectedTraffic` selects those that belong
- * to a member and that the current rules would still cause.
  */
 
 import { BoundedTable } from '../../../core/gossip/bounded.ts';
@@ -43,10 +40,7 @@ const NO_SHIELD = 'set shield: false';
 const FIX_SENDER = 'fix the sender, because no setting allows this traffic';
 const raise = (limit: string): string => `raise limits.${limit}, or ${NO_SHIELD}`;
 
-/**
- * Maps each rejection reason of the shield to the limit that causes it. Only limits that a reload can change are
- * listed.
- */
+/** The limit behind each of the shield's reasons. Only limits that a reload can change are listed. */
 const RELOADABLE_LIMITS: Partial<Record<Reason, keyof StreamShieldLimits>> = {
   shield_bad_length: 'userStateBytes',
   shield_bomb: 'decompressedBytes',
@@ -106,9 +100,7 @@ export const REMEDIES: Readonly<Record<Reason, string | undefined>> = {
   tls_handshake_failed: undefined,
 };
 
-/**
- * The forwarding code reports each frame that it rejects or would reject. This file uses these fields of the report.
- */
+/** A frame that the data path rejects or would reject. */
 export interface RejectedFrameReport {
   readonly peer: { readonly address: string };
   readonly direction: Direction;

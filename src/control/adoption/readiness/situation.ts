@@ -42,15 +42,9 @@ export interface Situation {
   readonly watchedSinceMs: number;
   readonly inspects: boolean;
   readonly tableMs: number;
-  /**
-   * Whether the app is known to be a single-member ring (single-member.ts), in which case no member table will ever
-   * arrive.
-   */
+  /** If true, no member table will ever arrive (single-member.ts). */
   readonly isSingleMember: boolean;
-  /**
-   * When the peer table last evicted an entry because it was full. `membersEvictedMs` records the same event for the
-   * member table.
-   */
+  /** When the full peer table, and the full member table, last evicted an entry. */
   readonly peersEvictedMs: number;
   readonly membersEvictedMs: number;
   /** Whether gossip is encrypted and the fence has no keys. */
@@ -71,17 +65,11 @@ export interface Situation {
    * every pod gossips on the same port as our app. Defaults to false.
    */
   readonly admitsOnlyPods?: boolean;
-  /**
-   * Maps a member's address to a time. The member's fence has reported the stage `label` or `enforce` ever since that
-   * time (fully-fenced.ts).
-   */
+  /** By address: since when the member's fence has reported `label` or `enforce` (fully-fenced.ts). */
   readonly labellingSinceMs?: ReadonlyMap<string, number>;
   /** The sources of the member list, such as DNS names, that have never responded. Their names are escaped. */
   readonly dnsUnknown: readonly Source[];
-  /**
-   * Which members' DSCP marks reach this fence. Undefined if that is not known yet, or if the fence has no kernel
-   * fallback.
-   */
+  /** Which members' DSCP marks arrive. Undefined if that is not known yet, or without a kernel fallback. */
   readonly marks?: MarksReport | undefined;
 }
 
@@ -119,10 +107,7 @@ export function lacksSecrets({ sealedWithoutKeys, hasWrongKeys, tlsWithoutCertif
   return sealedWithoutKeys || hasWrongKeys === true || tlsWithoutCertificates?.() === true;
 }
 
-/**
- * Some obstacles keep the fence from ever reading a member table. Returns the obstacle and what the fence needs to
- * overcome it, or undefined if there is no known obstacle.
- */
+/** Returns what keeps the fence from ever reading a member table, and what it needs to overcome that. */
 export function whyUnreadable({
   sealedWithoutKeys,
   hasWrongKeys,

@@ -9,9 +9,7 @@ import { isAliveOrSuspect, type MemberView } from '../../../core/gossip/members.
 
 interface ListedRing {
   readonly listed: readonly string[];
-  /**
-   * The addresses of each host that is known to have several. The API server provides this for pods, but DNS does not.
-   */
+  /** The addresses of each host that is known to have several. DNS does not provide this. */
   readonly hosts: readonly (readonly string[])[];
   readonly members: readonly Pick<MemberView, 'address' | 'state' | 'outside'>[];
   readonly local: { has(address: string): boolean };
@@ -22,8 +20,6 @@ interface ListedRing {
 const isV6 = (address: string) => address.includes(':');
 
 /**
- * A dual-stack member has two addresses, but gossips at only one. This function returns the unused (spare) addresses.
- *
  * The API server says which addresses belong to one pod. DNS does not say which A and AAAA records belong together, so
  * the fence has to infer which DNS addresses are spare. For example, if all members gossip over IPv4, the IPv6
  * addresses count as spare under two conditions:

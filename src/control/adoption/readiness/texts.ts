@@ -24,9 +24,7 @@ export function trafficText(count: number, figure: (count: number) => string = S
   return `${figure(count)} ${count === 1 ? 'packet or connection' : 'packets or connections'}`;
 }
 
-/**
- * Formats a member as "tempo-ingester-3 10.0.3.7", or as just the address if the name is unknown. The name is escaped.
- */
+/** Formats a member as "tempo-ingester-3 10.0.3.7", or as the address alone. The name is escaped. */
 export function whoText({ name, address }: Pick<Evidence, 'name' | 'address'>): string {
   return name === undefined ? address : `${escapeText(name)} ${address}`;
 }

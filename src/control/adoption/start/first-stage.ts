@@ -77,25 +77,16 @@ export interface StartFacts extends FenceStart {
   readonly reached?: Stage | undefined;
   /** The stage to which a `--fleet` command has lowered the ring, if that command is still in effect. */
   readonly loweredTo?: Stage | undefined;
-  /**
-   * The stages reported by the fences of the first peers that the app gossips with. Undefined until the new fence has
-   * queried them.
-   */
+  /** The stages of the fences of the app's first peers. Undefined until they have been queried. */
   readonly peers?: readonly PeerStage[] | undefined;
 }
 
 export interface FirstStage {
   readonly stage: Stage;
-  /**
-   * The requested stage. `origin` says where the request came from. If the fence cannot run at this stage, `stage` is
-   * the nearest possible one.
-   */
+  /** The stage that `origin` asks for. If the fence cannot run at it, `stage` is the nearest possible one. */
   readonly wanted: Stage;
   readonly origin: StageOrigin;
-  /**
-   * Whether `stage` is only a placeholder. The fence learns its real stage from the fences of the first peers that the
-   * app gossips with.
-   */
+  /** Whether `stage` is only a placeholder, until the fences of the app's first peers have been queried. */
   readonly starting: boolean;
   readonly isProvisional: boolean;
   readonly manualStep?: ManualStep | undefined;

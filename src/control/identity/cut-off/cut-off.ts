@@ -3,10 +3,6 @@
  * address while the member there is missing or failing, or while the fence rejects that member's gossip. If the problem
  * persists, the module repeatedly probes the address to find the cause. Each attempt is called an examination
  * (cut-off-cause.ts). In a healthy ring, the module sends no probes.
- *
- * When a member has been missing, failing or rejected for 10 s, the local fence queries that member's fence. If the
- * member has no fence, the local fence sends the member two pings. The first looks like a ping from a fence, and the
- * second like a ping from an unfenced app. A member that responds only to the second ping is cut off.
  */
 
 import type { Clock } from '../../../base/process/clock.ts';
@@ -26,9 +22,7 @@ export const CUT_OFF_MS = {
    * fence, and the pod's join has been retried.
    */
   firstExamination: 10_000,
-  /**
-   * A cut-off is reported only after the probes of an address have shown for this long that a fence causes the problem.
-   */
+  /** A cut-off is reported only after the probes have shown for this long that a fence causes the problem. */
   confirmAfter: 15_000,
   /**
    * Used instead of `confirmAfter` if the member probably belongs to our ring, but there is no proof. The only evidence
@@ -121,10 +115,7 @@ interface TrackedAddress {
   table?: { readonly bare: Table; readonly atMs: number };
   diagnosedSinceMs?: number | undefined;
   proof?: { readonly name: string | undefined; readonly sinceMs: number } | undefined;
-  /**
-   * Whether the last probes of the address found no cause for a cut-off. A single such result may be due to a lost
-   * ping.
-   */
+  /** Whether the last probes found no cause. A single such result may be due to a lost ping. */
   wasCleared?: boolean;
   /** Whether the fence listed an alive member at the address when it last probed it. */
   hadAliveMember?: boolean;
@@ -176,8 +167,8 @@ export class CutOffWatch {
       // Ignore traffic that passed, and that only a higher stage would reject. Also ignore rejected inbound datagrams,
       // because their source address can be forged.
       const isReal = wouldRejectAt === undefined && (kind === 'stream' || direction === 'outbound');
-      // Skip rejections that an earlier tick has handled. The engine thread, which forwards the gossip, reports a
-      // rejection slightly after the rejection's timestamp. So the comparison allows a margin of CUT_OFF_MS.pause.
+      // Skip rejections that an earlier tick has handled. The engine thread reports a rejection slightly after the
+      // rejection's timestamp. So the comparison allows a margin of CUT_OFF_MS.pause.
       if (!isReal || UNRELATED_REASONS.has(reason) || lastMs < this.#tickedMs - CUT_OFF_MS.pause) continue;
       const tracked = this.#note(peer.address, nowMs);
       tracked.refusal = { reason, direction, firstMs: tracked.refusal?.firstMs ?? lastMs, lastMs };

@@ -44,10 +44,6 @@ export interface IntroductionOptions {
    * responds there, the retry accepts that as proof that the peer belongs to this ring.
    */
   cutOffAt?(address: string): string | undefined;
-  /**
-   * Returns the facts that decide whether a retry is safe: which members are currently listed for the ring, which are
-   * on the allowlist, and which are foreign.
-   */
   facts(): JoinFacts;
   /** The entries that the fence strips from gossip. Undefined while it strips nothing. */
   quarantine(): QuarantineSet | undefined;
@@ -80,10 +76,7 @@ export interface VetoedJoin {
 
 export interface JoinRetries {
   vetoed(): readonly VetoedJoin[];
-  /**
-   * The addresses of members with a failed join that the fence cannot retry, because gossip is encrypted and the fence
-   * lacks the keys.
-   */
+  /** The addresses of members whose failed join cannot be retried without the gossip keys. */
   withoutKeys(): readonly string[];
   start(): void;
   stop(): void;

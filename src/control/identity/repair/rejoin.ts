@@ -43,7 +43,6 @@ export interface RejoinOptions {
   portAt(address: string): number;
   /** The addresses at which the ring's other members are expected. */
   readonly addresses: readonly string[];
-  /** Returns what is known now about which addresses are allowed and which ring each member belongs to. */
   facts(): JoinFacts;
   /**
    * Whether there is proof that the member is ours. Either the member's address has sent our cluster label since

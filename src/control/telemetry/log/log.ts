@@ -242,10 +242,7 @@ interface Entry {
 }
 
 interface Sampler {
-  /**
-   * Records a rejection. If it is the first rejection for this fence, peer and reason, returns a line to log
-   * immediately.
-   */
+  /** Returns a line to log immediately, if this is the first rejection for the fence, peer and reason. */
   note(fence: string, rejection: Rejection): SampleLine | undefined;
   /**
    * Ends an interval and returns its summaries. If a peer had no rejection during the interval, the sampler forgets the

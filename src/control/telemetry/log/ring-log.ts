@@ -17,10 +17,7 @@ import type { Log } from './log.ts';
  */
 export const FINDING_LINES_MAX = 5;
 
-/**
- * A fence's current findings about its ring having merged with another ring. An alarm reports a confirmed merge, and a
- * warning reports a suspected merge.
- */
+/** An alarm reports a confirmed merge, and a warning a suspected one. */
 export interface MergeFindings {
   alarms(nowMs: number): readonly MergeAlarm[];
   warnings(nowMs: number): readonly MergeWarning[];
@@ -142,9 +139,7 @@ function logWarnings(log: Levels, fence: string, { shown, more, gone }: Changes<
  */
 export const PEER_LINES_MAX = 5;
 export const PEER_LINE_EVERY_MS = 60_000;
-/**
- * The log remembers which peers it has already reported, up to this many. The limit exceeds the size of any known ring.
- */
+/** How many reported peers are remembered. The limit exceeds the size of any known ring. */
 const REMEMBERED_MAX = 10_000;
 
 interface PeerLog {
@@ -159,10 +154,7 @@ interface LoggedPeer {
   readonly lastMs: number;
 }
 
-/**
- * The wording of a log line such as `LABEL LOST: ingester-1 stopped sending …`. `one` is the text for a single peer,
- * and `many` is the text for several peers.
- */
+/** The wording of a line such as `LABEL LOST: ingester-1 stopped sending`, for one peer and for many. */
 interface PeerWords {
   readonly title: string;
   readonly one: string;
@@ -227,10 +219,6 @@ export function createPeerLog(fence: string, words: () => PeerWords, write: Log[
   };
 }
 
-/**
- * Removes a peer from `logged` if it is not in `current` and was last logged at least a minute ago. If `logged` has too
- * many entries, this also removes the oldest ones.
- */
 function forget(logged: Map<string, LoggedAt>, current: ReadonlySet<string>, nowMs: number): void {
   for (const [address, { atMs }] of logged) {
     const over = !current.has(address) && nowMs - atMs >= PEER_LINE_EVERY_MS;

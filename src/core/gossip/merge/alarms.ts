@@ -1,6 +1,4 @@
-/**
- * Raises the merge alarm (a confirmed merge) when a member that is alive in our own gossip belongs to another cluster.
- */
+/** Raises the merge alarm (a confirmed merge) when an alive member in our gossip belongs to another cluster. */
 import { BoundedTable } from '../bounded.ts';
 import { NAME_MAX_CHARS, type Tuple, tupleKey } from '../gossip.ts';
 import {
@@ -22,16 +20,14 @@ export const OWN_TUPLE_MS = 60 * 60_000;
 export const WARM_UP_MS = 60_000;
 
 /**
- * During the warm-up, a fence that has just started learns which members are ours. Large rings exchange member tables
- * less often (util.go `pushPullScale`), so the warm-up is extended until the fence has seen a table. It lasts at most
- * this many times `warmUpMs`.
+ * Large rings exchange member tables less often (util.go `pushPullScale`), so the warm-up is extended until the fence
+ * has seen a table. It lasts at most this many times `warmUpMs`.
  */
 const WARM_UP_STRETCH = 5;
 
 /**
- * During the warm-up, a fence that has just started learns which members are ours. The rows of a member table arrive
- * after its header. So the warm-up continues for at least this long after the header of the first table in our own
- * gossip.
+ * The rows of a member table arrive after its header. So the warm-up continues for at least this long after the header
+ * of the first table in our own gossip.
  */
 const FIRST_TABLE_MS = 10_000;
 
@@ -202,10 +198,7 @@ export class MergeWatch {
     return (sighting.proof !== undefined || this.#own.get(key)?.own !== true) && !this.#provenOwn(sighting, nowMs);
   }
 
-  /**
-   * Returns the cluster label of a foreign member. Returns undefined if the member is ours, or if no frame with a
-   * foreign cluster label has mentioned it.
-   */
+  /** Undefined if the member is ours, or if no frame with a foreign cluster label has mentioned it. */
   foreignLabel(key: string, nowMs: number): Uint8Array | undefined {
     const sighting = this.#foreign.get(key);
     return sighting !== undefined && this.belongsToOtherCluster(key, sighting, nowMs) ? sighting.label : undefined;
@@ -215,10 +208,7 @@ export class MergeWatch {
     for (const tuple of this.#own.values()) if (tuple.own) yield tuple;
   }
 
-  /**
-   * Returns the active alarms, newest first. An alarm clears when neither cluster's gossip mentions its member any
-   * more.
-   */
+  /** Returns the alarms, newest first. An alarm clears when neither cluster's gossip mentions its member any more. */
   alarms(): MergeAlarm[] {
     return this.#alarms.values().sort((a, b) => b.atMs - a.atMs);
   }
@@ -281,12 +271,7 @@ interface Informed {
   lastMs: number;
 }
 
-/**
- * Tracks which other clusters know our members. Normally a member is foreign if another cluster mentions it before our
- * own gossip does. But a cluster that knows our members may be the first to hear of a new member of ours. A mention by
- * such a cluster is therefore evidence only if it came more than PROPAGATION_MS before the first mention in our own
- * gossip.
- */
+/** Tracks which other clusters know our members. MergeWatch explains why that matters. */
 class InformedClusters {
   readonly #labels = new BoundedTable<Informed>(LABELS_MAX);
   /** The time at which LABELS_MAX was exceeded. From then on, every cluster is assumed to know our members. */

@@ -8,10 +8,7 @@ import { type FrameSource, isFromPeer, NAME_MAX_CHARS, type Tuple, tupleKey } fr
  */
 export const FOREIGN_TUPLE_MS = 2 * 60 * 60_000;
 
-/**
- * The fraction of the table that holds members mentioned only in packets. The rest holds members mentioned on TCP
- * connections.
- */
+/** The fraction of the table that holds members mentioned only in packets. */
 const PACKET_SHARE = 1 / 4;
 
 /**
@@ -35,9 +32,7 @@ export function mentionIn(source: FrameSource, message: MentionedBy): Mention {
 }
 
 export interface ForeignSighting extends Tuple {
-  /**
-   * A copy of the foreign cluster label on the first frame that mentioned the member. The sender controls these bytes.
-   */
+  /** A copy of the label on the first frame that mentioned the member. The sender controls these bytes. */
   readonly label: Uint8Array;
   readonly firstMs: number;
   /** When the member was last mentioned, under a foreign label or in our own gossip. */
@@ -152,9 +147,7 @@ export class ForeignTable {
     return false;
   }
 
-  /**
-   * Records a member that is proven to belong to the cluster with `label`. Returns undefined if it could not be stored.
-   */
+  /** Records a member that is proven to belong to the cluster with `label`. Undefined if it could not be stored. */
   prove(tuple: Tuple, label: Uint8Array, broughtBy: Mention): KeptSighting | undefined {
     this.note(tuple, label, broughtBy);
     const row = this.#rows.get(tupleKey(tuple));
@@ -186,10 +179,7 @@ export class ForeignTable {
     for (const row of this.#rows.values()) if (nowMs - row.lastMs > FOREIGN_TUPLE_MS) this.#remove(row);
   }
 
-  /**
-   * Marks an entry as recently used. If the entry is stored with the entries from packets, this method moves it to the
-   * entries from TCP connections. Spoofed packets cannot evict it there.
-   */
+  /** Marks an entry as recently used, and moves it to the share that spoofed packets cannot evict from. */
   #keep(row: Row): void {
     if (row.sender.share === this.#streams) {
       row.sender.rows.set(row.key, row);
@@ -231,7 +221,7 @@ export class ForeignTable {
   }
 }
 
-/** Returns the sender in `senders` that has the most rows. Returns `other` if no sender has more rows than `other`. */
+/** Returns the sender with the most rows, or `other` if none has more. */
 function largest({ senders }: Share, other: Sender): Sender {
   let most = other;
   for (const sender of senders.values()) if (sender.rows.size > most.rows.size) most = sender;

@@ -154,9 +154,7 @@ export function otherPodsOf(directory: PodDirectory, scope: PodScope, ownLabelMs
   };
 }
 
-/**
- * Returns a function that gives the other rings' pods. It returns the same object until a field of the scope changes.
- */
+/** The returned function gives the same object until a field of the scope changes. */
 export function trackOtherPods(directory: PodDirectory, ownLabelMs: OwnLabelMs): (scope: PodScope) => OtherPods {
   let pods = NO_OTHER_PODS;
   let revision = 0;

@@ -64,7 +64,7 @@ export class PodDirectory {
     return this.#revision;
   }
 
-  /** Returns the pods with this name. There may be several, in different namespaces. */
+  /** There may be several, in different namespaces. */
   named(name: string): readonly DirectoryPod[] {
     return this.#byName.get(name) ?? NO_PODS;
   }

@@ -174,10 +174,7 @@ function* visitCompress(command: Uint8Array, depth: number, filtering: Filtering
 }
 
 export interface QuarantinedStream {
-  /**
-   * The original message if nothing was removed, otherwise a new buffer. Undefined for a probe to or from a foreign
-   * member.
-   */
+  /** The same buffer if nothing was removed. Undefined for a probe to or from a foreign member. */
   readonly message: Uint8Array | undefined;
   /** The number of foreign entries that were removed: alive members in the member list, and dskit instances. */
   readonly stripped: number;

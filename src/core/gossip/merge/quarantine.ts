@@ -51,16 +51,8 @@ export interface QuarantineScope {
   readonly byGossip: boolean;
   /** The pods of other rings. Quarantine always strips the members that run in these pods. */
   readonly pods: OtherPods;
-  /**
-   * If set, quarantine also strips members and instances that are named after another ring's pod, even at an address
-   * that is not listed for that pod (unconfirmed-pods.ts). The names in this list are exempt. The array is replaced
-   * only when its content changes.
-   */
+  /** As in QuarantineRules. This array and the next are replaced only when their content changes. */
   readonly passingNames?: readonly string[] | undefined;
-  /**
-   * Members that run in other rings' pods, and that the fence reports to its app as having left
-   * (identity/repair/foreign-removal.ts). The array is replaced only when its content changes.
-   */
   readonly declaredLeft?: readonly string[] | undefined;
 }
 
@@ -76,18 +68,15 @@ export interface QuarantineRules {
   readonly own: readonly Tuple[];
   /** A member that violates these rules is also foreign. */
   readonly identity: IdentityRules;
-  /**
-   * A member that has both the name and an address of another ring's pod is also foreign. Omitted if there are no such
-   * pods.
-   */
+  /** A member with both the name and an address of another ring's pod is also foreign. Omitted without such pods. */
   readonly pods?: PodScope;
   /**
    * If set, quarantine also strips members and instances that are named after another ring's pod, whatever their
-   * address. The names in this list are exempt. If a member is stripped only because of its name, the fence never tells
-   * the app that the member has left.
+   * address (unconfirmed-pods.ts). The names in this list are exempt. If a member is stripped only because of its name,
+   * the fence never tells the app that the member has left.
    */
   readonly passingNames?: readonly string[];
-  /** The members that the fence reports to its app as having left. */
+  /** The members in other rings' pods that the fence reports to its app as having left (foreign-removal.ts). */
   readonly declaredLeft?: readonly string[];
   /** The foreign instances that are present in our app's hash rings. Omitted if there are none. */
   readonly instances?: readonly HeldInstance[];
@@ -104,10 +93,7 @@ export interface QuarantineSet {
   foreignAlive(name: string, address: Uint8Array, port: number): boolean;
   /** Whether to strip an alive entry with this address from the gossip that the app sends (OtherPods.isWithheld). */
   isWithheld(address: Uint8Array): boolean;
-  /**
-   * Whether a foreign member has the name. The empty name, which old memberlist versions send in pings, is never
-   * foreign.
-   */
+  /** The empty name, which old memberlist versions send in pings, is never foreign. */
   foreignName(name: string): boolean;
   /** Whether a foreign member has the address, given as text. */
   foreignAddress(address: string): boolean;
@@ -128,7 +114,6 @@ export interface QuarantineSet {
   held(key: string): readonly HeldInstance[];
 }
 
-/** Whether a member has both the name and an address of one of `pods`. */
 export function isOtherPod(pods: OtherPods, name: string, address: string): boolean {
   return instanceIds(name).some((host) => pods.has(host, address));
 }
@@ -203,10 +188,6 @@ function foreignInstances(
   };
 }
 
-/**
- * Returns the lookup keys for the hash ring instances that a member may own. Each key combines the member's address
- * with one possible instance ID.
- */
 function instanceKeys({ name, address }: Tuple): string[] {
   return instanceIds(name).map((id) => placeOf(id, address));
 }
@@ -301,10 +282,7 @@ export class TableWriter {
   }
 }
 
-/**
- * Whether quarantine strips an instance from a hash ring. If a peer reports that a foreign instance has left,
- * quarantine lets the report through.
- */
+/** A peer's report that a foreign instance has left passes. */
 export function stripsInstance(
   { id, address, state }: Omit<RingInstance, 'tokens'>,
   set: QuarantineSet,

@@ -15,9 +15,7 @@ export const PART_RINGS_TEXT =
 
 const MESSAGES = { alive: 'an alive message', frame: 'a message' } as const;
 
-/**
- * Formats a peer's address and port. Omits the port if it is unknown (0), which can happen when the peer dialled us.
- */
+/** The port is unknown (0) if the peer dialled us. */
 function peerText(peer: Mention['peer']): string {
   return peer.port === 0 ? peer.address : formatEndpoint(peer);
 }

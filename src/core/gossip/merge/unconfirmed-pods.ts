@@ -10,9 +10,8 @@ import { instanceIds } from '../gossip.ts';
 import { NO_OTHER_PODS, type OtherPods } from './other-pods.ts';
 
 /**
- * A gossip entry may have the name of another ring's pod, but an address that the API server does not list for that
- * pod. Quarantine strips such an entry for this long, to let the API server catch up. The entry may turn out to be
- * ours, so the wait must be short. dskit treats an instance as unhealthy after twice this time.
+ * How long the API server gets to catch up. The entry may turn out to be ours, so the wait must be short. dskit treats
+ * an instance as unhealthy after twice this time.
  */
 export const CONFIRM_WITHIN_MS = 30_000;
 /**
@@ -61,10 +60,7 @@ export class UnconfirmedPods {
     this.#sightings.put(key, { pod, address, passesFromMs, lastMs: atMs }, byApp);
   }
 
-  /**
-   * Returns the names that look foreign but that quarantine lets through. Returns the same array until the names
-   * change.
-   */
+  /** Returns the names that look foreign but that quarantine lets through, as the same array until they change. */
   passing(others: OtherPods, nowMs: number): readonly string[] {
     if (others !== this.#others || others.revision() !== this.#revision) {
       this.#others = others;

@@ -12,15 +12,10 @@ import { type ForeignInstances, HEARTBEAT_MS, type KvInstance } from '../instanc
 import type { Member } from '../members.ts';
 import { unusedKeys } from '../unused-keys.ts';
 
-/**
- * A suspected merge: a member or instance has looked foreign for longer than the grace period, but there is no proof.
- */
+/** A suspected merge: a member or instance has looked foreign for longer than the grace period, without proof. */
 export interface MergeWarning {
   readonly kind: 'member' | 'instance' | 'instance_without_member';
-  /**
-   * Which property of the member or instance violates the allowlist: its address or its name. Undefined if `kind` is
-   * `instance_without_member`.
-   */
+  /** Undefined if `kind` is `instance_without_member`. */
   readonly outside: Outside | undefined;
   /** The names of the settings that list the allowed addresses, such as "admit.dns". */
   readonly addressRules: string;
@@ -40,10 +35,7 @@ export interface MergeWarning {
 }
 
 interface WarningOptions {
-  /**
-   * The allowlist rules that the members and instances were checked against. Each member or instance holds its result
-   * in its `outside` field.
-   */
+  /** The rules from which the members' and instances' `outside` fields were computed. */
   readonly identity: IdentityRules;
   /** The current wall clock time, for comparison with heartbeats. */
   readonly wallMs: number;
@@ -58,9 +50,8 @@ interface WarningOptions {
  * Returns up to `limit` warnings, oldest first. They cover alive members and hash ring instances whose address or name
  * is not allowed, and new instances that have no member at their address.
  *
- * A warning normally appears only after `graceMs`. There is no such delay if a member or instance is not allowed and
- * evidently comes from another ring (`broughtBy`, `fromOtherRing`). These early warnings can also name a new member of
- * ours that DNS does not list yet, or an instance that registered during a partition.
+ * Early warnings (`broughtBy`, `fromOtherRing`) can also name a new member of ours that DNS does not list yet, or an
+ * instance that registered during a partition.
  */
 export function mergeWarnings(
   members: Iterable<Member>,

@@ -38,36 +38,21 @@ export interface ClusterSnapshot {
   readonly pods: Rows<Pod>;
   /** The Ringfence annotations of each namespace, without their prefix, keyed by namespace name. */
   readonly annotations: ReadonlyMap<string, Readonly<Record<string, string>>>;
-  /** Undefined if the Services are unknown. Earlier Ringfence releases neither write nor read this field. */
+  /** Undefined if the Services are unknown. */
   readonly services?: readonly Service[];
-  /** The EndpointSlices of Services that have a gossip port. Earlier Ringfence releases do not write this field. */
+  /** The EndpointSlices of Services that have a gossip port. */
   readonly slices?: readonly EndpointSlice[];
-  /**
-   * The accepted GossipRing specs, keyed by GossipRing name. Each includes the ring's cluster labels (ring-labels.ts).
-   * Earlier Ringfence releases do not write this field.
-   */
+  /** The accepted GossipRing specs by name. Each includes the ring's cluster labels (ring-labels.ts). */
   readonly specs?: Readonly<Record<string, unknown>> | undefined;
-  /**
-   * The names of the GossipRings for rings that have fences now or had them in the past. Earlier Ringfence releases do
-   * not write this field.
-   */
+  /** The names of the GossipRings for rings that have fences now or had them in the past. */
   readonly ringNames?: readonly string[];
   /** The GossipRing names of the rings that are never taken for new (ring-age.ts). */
   readonly ringsWithOutsideMembers?: readonly string[];
-  /**
-   * The previous addresses of pods, which gossip may still mention. This field is set only in the copy of the snapshot
-   * that is stored on disk. Earlier Ringfence releases do not write it.
-   */
+  /** Only on disk: the previous addresses of pods, which gossip may still mention. */
   readonly previous?: readonly PodAddresses[];
-  /**
-   * How each app's ring got its name (app-namings.ts). This field is set only in the copy of the snapshot that is
-   * stored on disk. Earlier Ringfence releases do not write it.
-   */
+  /** Only on disk: how each app's ring got its name (app-namings.ts). */
   readonly kept?: readonly AppRecord[];
-  /**
-   * Gateways of other installations or of earlier Ringfence releases. Undefined if the Helm chart did not install this
-   * gateway.
-   */
+  /** Undefined if the Helm chart did not install this gateway. */
   readonly otherGateways?: OtherGateways;
   /** Set if no pod should have a fence, because Ringfence is off. */
   readonly isOff?: true;
@@ -78,7 +63,7 @@ interface StoredSnapshot extends ClusterSnapshot {
 }
 
 export interface PodFile {
-  /** The contents of the file at startup. Undefined if there was no usable file. */
+  /** Undefined if there was no usable file. */
   readonly atStart: StoredSnapshot | undefined;
   /** Schedules a write. Call it when the pods have changed. */
   scheduleWrite(): void;
@@ -94,9 +79,7 @@ interface PodFileOptions {
   readonly clock: Clock;
   /** Returns the state to store, or undefined if it is not known yet. */
   snapshot(): ClusterSnapshot | undefined;
-  /**
-   * Called with a one-line reason when the file cannot be read or written, and with undefined after a successful write.
-   */
+  /** Receives a one-line reason when the file cannot be read or written, and undefined after a successful write. */
   onProblem(why: string | undefined): void;
 }
 
@@ -190,7 +173,7 @@ const appRecordSchema = z.object({
   ofSiblings: z.custom((origin) => !isRecord(origin) || siblingsSchema.validate(origin)).optional(),
 });
 
-/** For an optional list whose invalid rows are dropped. */
+/** For an optional list whose invalid rows are dropped. Files of earlier releases lack these lists. */
 function validRows<Row>(rowSchema: z.ZodType) {
   const isValid = (row: unknown): row is Row => rowSchema.validate(row);
   return ifValid(listSchema.transform((rows) => rows.filter(isValid)));

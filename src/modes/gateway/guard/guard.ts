@@ -56,10 +56,7 @@ export interface GuardEnv extends Omit<FenceEnv, 'network'>, PodApiEnv {
    * log lines until the kernel accepts the rules. Otherwise every failed retry would repeat those lines.
    */
   readonly wasRefusedByKernel?: boolean;
-  /**
-   * The address families in which to test the nftables rules if the fences have not seen any gossip yet. Defaults to
-   * both IPv4 and IPv6.
-   */
+  /** The address families to test until the fences have seen gossip. Defaults to both. */
   readonly families?: readonly Family[];
   listedPorts?(): ListedPorts;
 }
@@ -71,10 +68,7 @@ export interface Guard {
    * then runs no fences for the pod, and only watches for the interception to end.
    */
   readonly interceptedPorts?: readonly number[] | undefined;
-  /**
-   * Whether another program has started or stopped intercepting a gossip port since `guardPod` created this object. If
-   * so, the gateway must replace the object by calling `guardPod` again.
-   */
+  /** Whether another program has since started or stopped intercepting a gossip port. If so, call `guardPod` again. */
   isOutdated(): boolean;
   /**
    * Updates the nftables rules if the ring ports (ring-ports.ts) have changed, or if the rules lack the kernel
@@ -83,10 +77,7 @@ export interface Guard {
    * StartError.
    */
   updateRules(): Promise<void>;
-  /**
-   * Returns an error if the nftables rules block gossip while the fences are at `observe`. The caller must then remove
-   * the rules.
-   */
+  /** Returns an error if the nftables rules block gossip at `observe`. The caller must then remove them. */
   blockingError(): StartError | undefined;
   /** Stops the fences and releases the namespace, but leaves the rules in place. */
   stop(): Promise<void>;
@@ -112,10 +103,7 @@ export async function guardPod(kernel: PodKernel, configs: readonly FenceConfig[
   let probeAtMs = 0;
   let peerApi: AdminServer | undefined;
   let watch: RulesWatch | undefined;
-  /**
-   * The update of the pod's nftables rules, while one is in progress. It must finish before the rules are
-   * removed or the descriptor of the network namespace is closed.
-   */
+  /** Must finish before the rules are removed, or the descriptor of the network namespace is closed. */
   let pendingRuleChange: Promise<void> | undefined;
   let isStopped = false;
   const awaitRuleChanges = async () => {

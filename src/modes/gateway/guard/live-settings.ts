@@ -10,10 +10,7 @@ import { reconfigureAll } from '../../../control/fence/reconfigure.ts';
 import { STAGE_INDEX } from '../../../core/policy/stage.ts';
 import type { FenceConfig } from '../../../inputs/config/resolve.ts';
 
-/**
- * Applies `planned`, which has one entry per fence. Returns the reason if the settings cannot be applied yet, and
- * undefined on success.
- */
+/** `planned` has one entry per fence. Returns the reason if the settings cannot be applied yet. */
 export async function applyLiveSettings(
   fences: readonly Fence[],
   planned: readonly FenceConfig[],

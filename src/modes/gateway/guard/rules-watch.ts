@@ -64,10 +64,7 @@ export function gossipFamilies(fences: readonly Fence[], defaultFamilies: readon
   return peers.length === 0 ? defaultFamilies : [...new Set(peers.map(({ address }) => familyOf(address)))];
 }
 
-/**
- * Tests the rules of all fences, and resolves with the first problem. Rejects if the test cannot run at the moment.
- * `defaultFamilies` gives the address families to test until the fences have seen gossip.
- */
+/** Resolves with the first problem of any fence's rules. Rejects if the test cannot run at the moment. */
 export async function testFenceRules(
   fences: readonly Fence[],
   defaultFamilies: readonly Family[],
@@ -77,10 +74,7 @@ export async function testFenceRules(
   return problems.find((problem) => problem !== undefined);
 }
 
-/**
- * Starts testing the rules, with the first test immediately. `defaultFamilies` gives the address families to test until
- * the fences have seen gossip.
- */
+/** The first test runs immediately. */
 export function watchRules(
   fences: readonly Fence[],
   defaultFamilies: readonly Family[],

@@ -7,10 +7,7 @@ import { createPodWatch, type PodWatch } from '../../../inputs/kubernetes/pod-wa
 import { listAll, type WatchOptions } from '../../../inputs/kubernetes/watch.ts';
 import { APP_NAME_LABEL, RELEASE_LABEL, TABLE_REVISION } from '../members/known-apps.ts';
 
-/**
- * The Kubernetes label that says which revision of KNOWN_APPS a gateway has. Gateways with revision 1 do not have this
- * label.
- */
+/** Says which revision of KNOWN_APPS a gateway has. Gateways with revision 1 lack this label. */
 export const REVISION_LABEL = 'ringfence.dev/known-apps';
 
 /**
@@ -99,10 +96,9 @@ export function watchOtherGateways(
     return watch;
   };
   const others = open(`${RELEASE_LABEL},${RELEASE_LABEL}!=${release}`, []);
-  // Watch the gateways of this installation that have another revision of KNOWN_APPS, the table of apps that a gateway
-  // can detect. An older gateway does not fence the apps that its table lacks. While it runs, this gateway does not
-  // fence those apps either, because members would be cut off. Any pod can carry a gateway's Kubernetes labels, so
-  // trust only pods in the gateways' own namespace.
+  // An older gateway does not fence the apps that its KNOWN_APPS lacks. While it runs, this gateway does not fence
+  // those apps either, because members would be cut off. Any pod can carry a gateway's Kubernetes labels, so trust only
+  // pods in the gateways' own namespace.
   const earlier = open(`${RELEASE_LABEL}=${release},${REVISION_LABEL}!=${TABLE_REVISION}`, [namespace]);
   const watches = [others, earlier];
   return {
@@ -125,18 +121,12 @@ export function watchOtherGateways(
   };
 }
 
-/**
- * Whether a gateway's table of detectable apps (KNOWN_APPS) is older than this gateway's. The watch also lists gateways
- * with a newer table. They are ignored, because the newer gateway must adapt to the older one.
- */
+/** The watch also lists gateways with a newer table. They are ignored, because they must adapt to this one. */
 function hasEarlierRevision({ labels }: Pod): boolean {
   return Number(labels[REVISION_LABEL] ?? 1) < TABLE_REVISION;
 }
 
-/**
- * Returns the first pod that is neither finished nor terminating. A deleted pod stays listed for as long as its node is
- * down.
- */
+/** A deleted pod stays listed for as long as its node is down, so terminating pods do not count. */
 function firstActivePodName(pods: readonly Pod[]): string | undefined {
   return pods.flatMap(({ namespace, name, finished, leaving }) =>
     finished || leaving ? [] : `${namespace}/${name}`,

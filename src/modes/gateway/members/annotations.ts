@@ -108,10 +108,7 @@ export type AnnotationValues = { readonly [Key in AnnotationName]?: z.output<(ty
 /** The merged annotations of a pod and its namespace. */
 export interface PodAnnotations {
   readonly values: AnnotationValues;
-  /**
-   * An error message for each invalid annotation. It is printed after the pod's name, as in "POD has an invalid
-   * annotation: …".
-   */
+  /** The error of each invalid annotation. It is printed after the pod's name. */
   readonly errors: ReadonlyMap<string, string>;
 }
 
@@ -146,10 +143,6 @@ export function parseAnnotation(name: string, text: string): { readonly value: u
   return { fault: problems.map(({ message }) => message).join('; ') };
 }
 
-/**
- * Returns the error for the first invalid annotation that is in ESSENTIAL_ANNOTATIONS. Those annotations have no safe
- * default, so a pod with such an error must be skipped.
- */
 export function essentialError({ errors }: PodAnnotations): string | undefined {
   return [...errors].find(([name]) => ESSENTIAL_ANNOTATIONS.has(name))?.[1];
 }

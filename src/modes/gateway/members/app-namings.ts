@@ -2,8 +2,7 @@
  * Keeps a record for each app: how its ring was named, and whether the ring is above `observe`. The gateway derives
  * ring names and membership from the pods (selection.ts), so the result can change as pods come and go. Above
  * `observe`, renaming a ring or removing some of its fences cuts members off, so the record then overrides what the
- * pods imply. Gateways share the records through the GossipRings. The pod file (the gateway's cache on disk) keeps them
- * across restarts. No I/O.
+ * pods imply. Gateways share the records through the GossipRings. The pod file keeps them across restarts. No I/O.
  *
  * Without a leader, the GossipRings have no new records, so the gateway of a new node may name a ring differently.
  */
@@ -61,10 +60,6 @@ export function membersByApp<One extends AppMember>(members: readonly One[]): Re
   return groupBy(members, appOfMember);
 }
 
-/**
- * Returns the ID of the member's app. Returns an empty list if the pod has terminated, if the gateway skips the pod, or
- * if the pod has no app ID.
- */
 export function appOfMember({ pod, origin }: AppMember): string | readonly [] {
   return pod.finished || origin?.whySkipped !== undefined ? [] : (appIdOf(pod) ?? []);
 }
@@ -108,9 +103,7 @@ export class AppNamings {
     this.#onChange = onChange;
   }
 
-  /**
-   * Restores the records that the previous gateway on this node saved. `apps` is the result of that gateway's `list()`.
-   */
+  /** `apps` is the result of `list()` at the previous gateway on this node. */
   restore(apps: readonly AppRecord[]): void {
     this.#local = new Map(apps.map((app) => [app.id, app]));
   }
@@ -127,9 +120,7 @@ export class AppNamings {
     this.#fromGossipRings = new Map(apps.toSorted((a, b) => rank(a) - rank(b)).map((app) => [app.id, app]));
   }
 
-  /**
-   * Returns an app's record. The GossipRings take precedence over this gateway's own records, so that all nodes agree.
-   */
+  /** The GossipRings take precedence over this gateway's own records, so that all nodes agree. */
   get(id: string | undefined): AppRecord | undefined {
     const local = recordIn(this.#local, id ?? '');
     const shared = recordIn(this.#fromGossipRings, id ?? '');
@@ -139,10 +130,7 @@ export class AppNamings {
     return { ...local, isAdvanced: local.isAdvanced || shared.isAdvanced, isBySelector };
   }
 
-  /**
-   * Whether the gateway must keep watching automatically discovered pods even when a selector is configured. Such pods
-   * keep their fences if their ring is above `observe`, so the gateway must still watch them.
-   */
+  /** Whether any app keeps its fences outside a configured selector, so that its pods must still be watched. */
   needsDiscoveryWatch(): boolean {
     return [...this.#local.values(), ...this.#fromGossipRings.values()].some(keepsFencesOutsideSelector);
   }

@@ -151,7 +151,6 @@ export const TABLE_REVISION = Math.max(...KNOWN_APPS.map(({ since = 1 }) => sinc
 /** The values of APP_NAME_LABEL in the charts that set MEMBER_LABEL. Some of their members lack that label. */
 export const NAMES_WITH_SIBLINGS: readonly string[] = ['cortex', 'loki', 'mimir', 'tempo'];
 
-/** Returns the app names in `rows`, plus NAMES_WITH_SIBLINGS. The names are values of APP_NAME_LABEL. */
 export function appNamesOf(rows: readonly KnownApp[]): readonly string[] {
   return [...new Set([...NAMES_WITH_SIBLINGS, ...rows.flatMap(({ name }) => name ?? [])])].sort();
 }
@@ -167,10 +166,7 @@ export function hasMemberLabel({ labels }: Pick<Pod, 'labels'>): boolean {
   return labels[MEMBER_LABEL.key] === MEMBER_LABEL.value;
 }
 
-/**
- * Returns the row of KNOWN_APPS that matches the pod. It is memoised, because a gateway calls it for every pod whenever
- * any pod changes.
- */
+/** Memoised, because a gateway calls it for every pod whenever any pod changes. */
 export const knownAppOf = memoize((pod: Pod): KnownApp | undefined => {
   const labels = originalLabels(pod.labels);
   const matches = ({ name, selector, ports }: KnownApp) =>
@@ -180,19 +176,13 @@ export const knownAppOf = memoize((pod: Pod): KnownApp | undefined => {
   return KNOWN_APPS.find(matches);
 });
 
-/**
- * Returns a key that is the same for all pods of one app, Helm release and namespace. Undefined for a pod without a
- * release label.
- */
+/** The same for all pods of one app, Helm release and namespace. Undefined for a pod without a release label. */
 export function releaseAppKeyOf({ namespace, labels }: Pick<Pod, 'namespace' | 'labels'>): string | undefined {
   const release = labels[RELEASE_LABEL];
   return release ? `${namespace}/${release}/${appNameIn(labels) ?? ''}` : undefined;
 }
 
-/**
- * Returns a key that is the same for all pods of one deployed app. If the pod has a Helm release label, the key comes
- * from `releaseAppKeyOf`. Otherwise the key is the ring name from KNOWN_APPS, or undefined if there is none.
- */
+/** The same for all pods of one deployed app. Without a release label, it is the ring name from KNOWN_APPS. */
 export const appIdOf = memoize((pod: Pod): string | undefined => {
   const installation = releaseAppKeyOf(pod);
   const app = installation === undefined ? knownAppOf(pod) : undefined;

@@ -16,27 +16,18 @@ export interface Membership {
    * apps set a different label.
    */
   readonly hasExplicitName?: boolean;
-  /**
-   * Set if this ring uses an additional gossip port that the user listed in the annotation `extra-ports`
-   * (extra-ports.ts).
-   */
+  /** Set if the ring's port comes from the annotation `extra-ports` (extra-ports.ts). */
   readonly isExtra?: true;
   /** The entries of `gateway.rings` that apply to the ring. */
   readonly entries: GatewayFile['rings'];
 }
 
-/**
- * Why a pod's port or ring name cannot be determined. The text is printed after the pod's name, as in "<pod> lacks the
- * label …".
- */
+/** Why a pod's port or ring name cannot be determined. The text is printed after the pod's name. */
 export interface Failure {
   readonly why: string;
 }
 
-/**
- * Returns the pod's rings, or the reason why they cannot be determined. The reason may advise the user to change a
- * setting. `settings` holds the setting names to use in that advice, such as `gateway.ports`.
- */
+/** `settings` holds the names of the settings that a Failure may advise the user to change. */
 export function findMemberships(
   pod: Pod,
   { values: annotated, errors }: PodAnnotations,
@@ -83,16 +74,12 @@ export function findMemberships(
   return [...found.values()];
 }
 
-/**
- * Returns the pod's gossip ports. A pod does not have to list its ports, so if no listed port matches, the numeric
- * entries of `portPatterns` are used anyway.
- */
+/** A pod need not list its ports, so if none matches, the numeric entries of `portPatterns` are used anyway. */
 export function gossipPorts(pod: Pod, portPatterns: GatewayFile['ports']): readonly number[] {
   const listed = listedPorts(pod, portPatterns);
   return listed.length > 0 ? listed : [...new Set(portPatterns.filter((one) => typeof one === 'number'))];
 }
 
-/** Returns the container ports that match `portPatterns`. */
 export function listedPorts(pod: Pod, portPatterns: GatewayFile['ports']): readonly number[] {
   const listed = pod.containers.flatMap(({ ports }) =>
     ports.filter((one) => isGossipPort(one, portPatterns)).map(({ port }) => port),

@@ -37,10 +37,7 @@ export interface SelectionRow {
   readonly rings: PodPlan['rings'];
 }
 
-/**
- * State that only a running gateway has. Without this state, pods are selected as if no gateway had run in the
- * Kubernetes cluster before.
- */
+/** State that only a running gateway has. Without it, pods are selected as if no gateway had run before. */
 export interface SelectionContext {
   readonly appNamings?: Pick<AppNamings, 'get'>;
   readonly otherGateways?: OtherGateways | undefined;
@@ -70,20 +67,13 @@ interface App {
   readonly record: AppRecord | undefined;
 }
 
-/**
- * Whether the pod is selected directly. If a selector is configured, the pod or its original must match it.
- * Otherwise the pod must have MEMBER_LABEL. It is not enough that the pod is in KNOWN_APPS, or belongs to the same app
- * as a member.
- */
+/** Whether the pod is selected directly. Being in KNOWN_APPS, or in the same app as a member, is not enough. */
 export function isSelected(pod: Pod, { selector }: Pick<GatewayFile, 'selector'>): boolean {
   if (selector === undefined) return hasMemberLabel(pod);
   return selector.some((one) => matchesSelector(one, pod.labels)) || matchesAsCopy(selector, pod);
 }
 
-/**
- * Calls `plan` for each pod that is or may be a member, and returns the results. `pods` comes from the gateway's
- * watches or from the pod file.
- */
+/** Calls `plan` for each pod that is or may be a member, and returns the results. */
 export function selectPods<One extends SelectionRow>(
   pods: readonly Pod[],
   settings: SelectionRules<One>['settings'],
@@ -180,10 +170,7 @@ function namingFor(
   return mayLackName && asSelected() === undefined ? 'table' : (record?.naming ?? 'release');
 }
 
-/**
- * Returns the app's pods that match a row of KNOWN_APPS. Pods with a sidecar are excluded, because they need no
- * gateway.
- */
+/** Returns the app's pods that match a row of KNOWN_APPS. Pods with a sidecar need no gateway. */
 function knownAppPods({ pods }: App): readonly (readonly [Pod, PodOrigin])[] {
   return pods.flatMap((pod) => {
     const app = hasSidecar(pod) ? undefined : knownAppOf(pod);
@@ -204,8 +191,7 @@ function planApp<One extends SelectionRow>(
   if (members.length === pods.length) return members;
   const memberPods = new Set(matching.length > 0 ? matching.map(([pod]) => pod) : selected);
   const rings = appRingsOf(members);
-  // Pods that are not selected directly normally take their rings from a member of their app. This function handles an
-  // app that has no member. A gateway on a new node does not know which rings the pods were in before, because a
+  // For an app that has no member. A gateway on a new node does not know which rings the pods were in before, because a
   // GossipRing stores only how the ring was named. So use the rings that the pods would be in if they were members.
   const presumedOrigin = () => {
     if (naming === 'table') return undefined;
@@ -266,11 +252,7 @@ function isSuspended(app: App, { ofEarlierRevision }: OtherGateways): boolean {
   return rows.length > 0 && rows.every((row) => row?.since === TABLE_REVISION);
 }
 
-/**
- * Returns why another gateway prevents this app from getting a ring, or undefined if none does. There are two cases: a
- * gateway of an earlier Ringfence release is running, or a gateway of another installation may already fence the app.
- * Use this only for an app that was found solely through KNOWN_APPS.
- */
+/** Returns why another gateway keeps an app that was found solely through KNOWN_APPS from getting a ring. */
 function whySkippedForOtherGateways(app: App, others: OtherGateways): string | undefined {
   const { ofEarlierRevision, ofOtherInstallation } = others;
   if (isSuspended(app, others))

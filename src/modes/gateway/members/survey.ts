@@ -57,10 +57,7 @@ export function withNamespaces(pods: readonly Pod[], namespaces: readonly Namesp
   });
 }
 
-/**
- * Surveys `pods`, which are the pods that a gateway's watches would list. If `node` is given, the result covers only
- * that node.
- */
+/** `pods` are those that a gateway's watches would list. With `node`, the result covers only that node. */
 export function surveyPods(pods: readonly PodFacts[], gateway: GatewayFile, node?: string): Survey {
   const known = new Map(pods.map((one) => [one.pod, one]));
   const planned = selectPods([...known.keys()], gateway, (pod, origin) => {

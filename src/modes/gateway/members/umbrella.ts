@@ -1,9 +1,6 @@
 /**
  * One Helm release can contain several apps, as with an umbrella chart. This module decides which app keeps the default
  * ring name, `RELEASE.NAMESPACE`. No I/O.
- *
- * The app that was running first keeps the name. If several apps appear together, Tempo gets the name. If Tempo is not
- * among them, the first app in alphabetical order gets it.
  */
 
 import { groups } from '../../../base/process/group-by.ts';

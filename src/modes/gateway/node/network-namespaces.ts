@@ -20,10 +20,7 @@ const NEW_NETNS_POLL_MS = 20;
 const NEW_NETNS_PERIOD_MS = 30_000;
 
 export interface NetworkNamespaces {
-  /**
-   * Returns the path of the namespace that has one of these addresses. If an old namespace with the same address still
-   * exists, the newest one wins.
-   */
+  /** Returns the path of the namespace that has one of these addresses. If several do, the newest one wins. */
   find(addresses: readonly string[]): string | undefined;
   /** Whether a path that `find` returned still exists. */
   has(file: string): boolean;

@@ -48,10 +48,7 @@ interface NodeAddressesOptions {
   read(): Promise<string>;
   /** Called when an address was found. */
   onChange(): void;
-  /**
-   * Called with a one-line reason when reading the CNI results starts to fail, and again whenever the reason changes.
-   * Called with undefined once reading works again.
-   */
+  /** Receives each new one-line reason why the CNI results cannot be read, and undefined once they can. */
   onProblem(why: string | undefined): void;
 }
 

@@ -21,17 +21,12 @@ import { openToolShell } from './tool-shell.ts';
 /** Detects whether another program, such as a service mesh, intercepts connections on the gossip ports. */
 export type PortInterceptionWatch = Pick<PortWatch, 'isTaken' | 'close'>;
 
-/**
- * Access to one pod's network namespace. The methods that change nftables rules reject with a StartError if they fail.
- */
+/** The methods that change nftables rules reject with a StartError if they fail. */
 export interface PodKernel {
   readonly network: Network;
   watchPorts(ports: readonly number[]): PortInterceptionWatch;
   installRules(options: InterceptOptions): Promise<InterceptResult>;
-  /**
-   * Replaces the pod's nftables rules with the minimal rules that `watchPorts` needs. Those rules do not redirect
-   * gossip.
-   */
+  /** Replaces the pod's nftables rules with those that `watchPorts` needs, which do not redirect gossip. */
   installWatchRulesOnly(fences: readonly FencePorts[]): Promise<void>;
   removeRules(owner: Pick<FencePorts, 'fence'>, options?: { readonly needsTable: boolean }): Promise<InterceptResult>;
   /** Makes the rules pass all gossip while their fences are down. Resolves to false if the pod has no rules. */

@@ -24,9 +24,7 @@ const NEW_POD_PERIOD_MS = 120_000;
 export const PORT_CHECK_INTERVAL_MS = 5_000;
 const NEW_POD_CHECK_INTERVAL_MS = 500;
 
-/**
- * Whether a process listens on a TCP port in the network namespace at the path `file`. Undefined if that is unknown.
- */
+/** Whether a process listens on a TCP port in the network namespace at `file`. Undefined if that is unknown. */
 export type ListenerCheck = (file: string, port: number) => boolean | undefined;
 
 export interface PortChecks {
@@ -142,18 +140,12 @@ export class AppPorts {
     return hasChanged;
   }
 
-  /**
-   * Returns true for a sibling that has never been seen listening on a gossip port of its rings. Such a pod is not a
-   * member.
-   */
+  /** A sibling is not a member until it has been seen listening on a gossip port of its rings. */
   isNonMemberSibling({ origin }: PodFacts): boolean {
     return origin?.siblingOf?.every(({ port }) => this.#isOpen.get(port) !== true) ?? false;
   }
 
-  /**
-   * Returns a message if the pod has opened none of its gossip ports. It is printed after the pod's name, as in "POD
-   * does not gossip: …". Undefined if the pod has opened one, or is still starting.
-   */
+  /** The text is printed after the pod's name. Undefined if the pod has opened a gossip port, or is still starting. */
   whyUnused({ rings = [] }: PodPlan): string | undefined {
     if (rings.length === 0 || rings.some(({ port }) => this.#isOpen.get(port) !== false)) return undefined;
     return `does not gossip: nothing listens on port ${rings.map(({ port }) => port).join(' or ')}`;
@@ -172,8 +164,8 @@ export class AppPorts {
    */
   dropUnneededFences({ pod, origin, plan }: PlannedPod, isAdvanced = false): PodPlan {
     // Whether the app may still open its gossip port. Normally that is so only until the pod is ready. But after a node
-    // reboots, the pod file (the gateway's cache on disk) and the API server still report a pod as ready before its app
-    // has started. So if the ring is above `observe`, readiness is ignored and the pod keeps its fence.
+    // reboots, the pod file and the API server still report a pod as ready before its app has started. So if the ring
+    // is above `observe`, readiness is ignored and the pod keeps its fence.
     const mayOpen = pod.ready !== true || isAdvanced || this.#isIdleMember || this.#search.found() !== undefined;
     const fences = plan.fences.filter((fence) => this.#needsFence(pod, origin, portOf(fence), mayOpen));
     if (fences.length === plan.fences.length) return plan;

@@ -10,10 +10,7 @@ import type { PodFacts, PodPlan } from '../plan.ts';
 import type { ListenerCheck } from './app-ports.ts';
 import { adviceForGateway, uncoveredPorts } from './extra-ports.ts';
 
-/**
- * The interval between checks of a pod's open ports. A pod is checked sooner if its PodPlan (the fences that it should
- * have) changes.
- */
+/** The interval between checks of a pod's open ports. A pod is checked sooner if its plan changes. */
 export const OPEN_PORTS_CHECK_MS = 10_000;
 
 export interface FencedPod extends PodFacts {

@@ -7,10 +7,7 @@ import { fenceFileOf, isPattern } from '../../../inputs/config/gateway.ts';
 import type { GatewayFile, RingSettings } from '../../../inputs/config/gateway-schema.ts';
 import { resolveFence } from '../../../inputs/config/resolve.ts';
 
-/**
- * The settings that would apply to a ring that the gateway discovered by itself. The user may have intended them only
- * for other rings.
- */
+/** Settings that the user may have intended only for other rings. */
 interface SharedSettings {
   readonly gateway: GatewayFile;
   readonly entries: GatewayFile['rings'];
@@ -19,10 +16,10 @@ interface SharedSettings {
 }
 
 /**
- * Returns the settings for a ring that the gateway discovered by itself. Such a ring must be able to start at
- * `observe`, where a fence cannot add or strip the cluster label. The settings `wire`, `app.sends` and `app.takes` may
- * together require the fence to do so. In that case, this function removes all three. It removes them from the
- * gateway's settings, from wildcard entries of `gateway.rings`, and from the annotations.
+ * A discovered ring must be able to start at `observe`, where a fence cannot add or strip the cluster label. The
+ * settings `wire`, `app.sends` and `app.takes` may together require the fence to do so. In that case, this function
+ * removes all three. It removes them from the gateway's settings, from wildcard entries of `gateway.rings`, and from
+ * the annotations.
  */
 export function settingsForDiscoveredRing(configured: SharedSettings): SharedSettings {
   const { gateway, entries, annotated } = configured;

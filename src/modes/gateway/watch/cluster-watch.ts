@@ -33,22 +33,13 @@ const NO_ANSWER = 'the API server has not responded yet';
 export interface GossipRingView {
   /** Whether the first request to list the GossipRings is still in progress. */
   isListing(): boolean;
-  /**
-   * Returns each ring's accepted `spec` and cluster labels, keyed by GossipRing name. Undefined while these settings
-   * are still unknown.
-   */
+  /** Each ring's accepted `spec` and cluster labels, keyed by GossipRing name. Undefined while they are unknown. */
   ringSettings(): ClusterSnapshot['specs'];
-  /**
-   * Returns the GossipRing name of every ring that has fences or once had them. Undefined while the names are still
-   * unknown.
-   */
+  /** The GossipRing name of every ring that has or once had fences. Undefined while the names are unknown. */
   ringNames(): readonly string[] | undefined;
   /** Returns whether each of those rings may have members that are not its pods, keyed by GossipRing name. */
   outsideMembersByRing(): ReadonlyMap<string, boolean>;
-  /**
-   * Returns how each app's ring was named, for example after the app's Helm release (app-namings.ts). The data comes
-   * from the GossipRings' statuses.
-   */
+  /** How each app's ring was named (app-namings.ts), according to the GossipRings' statuses. */
   appRecords(): readonly AppRecord[];
 }
 
@@ -59,17 +50,10 @@ interface ClusterWatchOptions {
   readonly log: Pick<Log, 'info' | 'warn'>;
   /** The path of the pod file, which caches the pods across restarts. Undefined if there is none. */
   readonly file: string | undefined;
-  /** The pods' previous addresses. They are cached on disk together with the pods. */
+  /** `history` and `appNamings` are cached on disk together with the pods. */
   readonly history: Pick<PodHistory, 'restore' | 'previous'>;
-  /**
-   * Records how each app's ring was named, for example after the app's Helm release (app-namings.ts). The records are
-   * cached on disk together with the pods.
-   */
   readonly appNamings: Pick<AppNamings, 'restore' | 'setFromGossipRings' | 'list' | 'needsDiscoveryWatch'>;
-  /**
-   * The Helm release of this gateway. This field and `gossipRings` are undefined unless the chart installed the
-   * gateway.
-   */
+  /** This field and `gossipRings` are undefined unless the chart installed the gateway. */
   readonly installation?: { readonly namespace: string; readonly release: string } | undefined;
   readonly gossipRings?: GossipRingView | undefined;
   /** Returns whether no pod should have a fence, because Ringfence is off. Undefined while that is unknown. */
@@ -147,10 +131,6 @@ export async function createClusterWatch(options: ClusterWatchOptions): Promise<
   });
   // A user's own ClusterRole may not allow watching Services, so neither startup nor readiness depends on this watch.
   const services = createServiceWatch({ ...watchOptions, onProblem: createServiceProblemLogger(log) });
-  /**
-   * Returns the Services. They come from the cache on disk until the API server has either listed the Services or
-   * denied access to them.
-   */
   const knownServices = (): readonly Service[] =>
     isSyncedOrForbidden(services) ? withPorts(services.objects()) : (podFile?.atStart?.services ?? []);
   // Some pods gossip, but do not match the gateway's selector. The gateway finds them in EndpointSlices. Startup does
@@ -315,7 +295,7 @@ function isSyncedOrForbidden(watch: Watch<unknown>): boolean {
   return watch.synced() || watch.isForbidden();
 }
 
-/** Returns a callback that logs each new failure of `component`, and its recovery. */
+/** Logs each new failure of `component`, and its recovery. */
 export function createProblemLogger(
   log: Pick<Log, 'info' | 'warn'>,
   component: string,

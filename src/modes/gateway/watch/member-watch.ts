@@ -40,10 +40,6 @@ export interface MemberWatch extends PodWatch {
 const MEMBER_SELECTORS = [`${MEMBER_LABEL.key}=${MEMBER_LABEL.value}`];
 const WITHOUT_MEMBER_LABEL = `${MEMBER_LABEL.key}!=${MEMBER_LABEL.value}`;
 
-/**
- * Returns a selector for the pods that have one of these app names but lack the member label. It excludes Loki's
- * canary, which has a pod on every node and never gossips.
- */
 const byNames = (names: readonly string[]) =>
   selectorWithCopies(
     `${APP_NAME_LABEL} in (${names}),${COMPONENT_LABEL}!=${UNWATCHED_COMPONENT},${WITHOUT_MEMBER_LABEL}`,
@@ -51,26 +47,18 @@ const byNames = (names: readonly string[]) =>
 const byReleases = (releases: readonly string[]) =>
   `${RELEASE_LABEL} in (${releases}),!${APP_NAME_LABEL},${WITHOUT_MEMBER_LABEL}`;
 
-/**
- * The selectors for the pods of the apps in KNOWN_APPS. An app that has a `name` in KNOWN_APPS is selected by
- * `app.kubernetes.io/name`. That selector also finds pods that are in the same Helm release as a member but lack the
- * member label.
- */
+/** The selector by name also finds the siblings of those apps' members. */
 const KNOWN_APP_SELECTORS = [
   byNames(KNOWN_NAMES),
   ...KNOWN_APPS.flatMap(({ name, selector }) => (name === undefined ? selectorWithCopies(selector) : [])),
 ];
 
-/**
- * The maximum number of app names, and of Helm release names, in the selectors for sibling pods (pods of a member's
- * release that lack the member label). The limit exists because the names are part of the request URL.
- */
+/** Limits the app names, and the Helm releases, that select siblings, because they are part of the request URL. */
 export const SIBLING_VALUES_MAX = 200;
 
 /**
- * The Kubernetes label values that select sibling pods. A sibling is in the same Helm release as a member, but lacks
- * the member label. `names` holds the members' app names, except those that KNOWN_APP_SELECTORS already covers.
- * `releases` holds the Helm releases of members that have no app name.
+ * The Kubernetes label values that select sibling pods. `names` holds the members' app names, except those that
+ * KNOWN_APP_SELECTORS already covers. `releases` holds the Helm releases of members that have no app name.
  */
 interface SiblingValues {
   readonly names: readonly string[];
@@ -131,8 +119,8 @@ export function createMemberWatch({ selector, namespaces }: Scope, options: Watc
   const union = new LiveUnion<Pod>();
   const newPods = [new Differences<Pod>(), new Differences<Pod>()] as const;
   /**
-   * The watches for pods that share a Helm release with a member but lack the member label. When `values` changes, a
-   * new watch is appended. The previous watch keeps running until the new one has listed its pods.
+   * The watches for siblings. When `values` changes, a new watch is appended. The previous watch keeps running until
+   * the new one has listed its pods.
    */
   let siblings: readonly PodWatch[] = [];
 
@@ -181,8 +169,8 @@ export function createMemberWatch({ selector, namespaces }: Scope, options: Watc
       next.start();
     } else if (siblings.length > 1 || !isSynced) {
       setSiblingWatches(siblings.slice(-1));
-      // Report the watch as synced only now that the siblings (pods of a member's Helm release that lack the member
-      // label) are listed too. Otherwise a starting gateway would not see those pods, and would remove their fences.
+      // Report the watch as synced only now that the siblings are listed too. Otherwise a starting gateway would not
+      // see those pods, and would remove their fences.
       isSynced = true;
       options.onChange();
     }

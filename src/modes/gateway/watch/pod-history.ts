@@ -29,8 +29,8 @@ export interface PodHistory {
   /** Returns the previous addresses of each pod, which are the addresses that the pod lost most recently. */
   previous(): readonly PodAddresses[];
   /**
-   * Updates `directory`, the gateway's table of pods. `selected` holds only the changes to the selected pods, whereas
-   * `slices` holds all EndpointSlices. A slice counts as unchanged if the previous call passed the same object.
+   * `selected` holds only the changes to the selected pods, whereas `slices` holds all EndpointSlices. A slice counts
+   * as unchanged if the previous call passed the same object.
    */
   update(selected: Changes<SelectedPod>, slices: readonly EndpointSlice[]): void;
 }
@@ -51,9 +51,7 @@ export function createPodHistory(clock: Clock): PodHistory {
   const directory = new PodDirectory();
   const sliceChanges = new Differences<EndpointSlice>();
   const listings = new Map<string, readonly Listing[]>();
-  /**
-   * The pods that the API server no longer lists, either as a selected pod or in an EndpointSlice. The oldest is first.
-   */
+  /** The pods that are no longer selected or in an EndpointSlice, oldest first. */
   const unlisted = new Map<string, PodName>();
   const previous = new Map<string, PodAddresses>();
   directory.watch(({ changed, forgotten }) => {

@@ -31,10 +31,7 @@ interface IndexedPod {
 }
 
 export interface PodIndex {
-  /**
-   * Updates the index. `changes` describes how the selected pods have changed. `slices` lists all EndpointSlices of the
-   * Services that have a gossip port.
-   */
+  /** `changes` concerns the selected pods. `slices` has all EndpointSlices of the Services with a gossip port. */
   update(changes: Changes<IndexedPod>, slices?: readonly EndpointSlice[]): void;
   /** Describes a peer, for example "10.0.0.3 is default/loki-0 of the ring loki.default". The text is escaped. */
   readonly peerText: PeerText;

@@ -19,9 +19,7 @@ export const RING_SERVICES_MAX = 1_024;
 
 export interface BackendPod {
   readonly pod: Pod;
-  /**
-   * The rings that the pod is a member of. Undefined if the gateway cannot determine the name of one of those rings.
-   */
+  /** Undefined if the name of one of the pod's rings is unknown. */
   readonly rings: readonly Pick<Membership, 'cluster' | 'port'>[] | undefined;
 }
 
@@ -107,9 +105,7 @@ interface ServiceTarget {
   readonly port: number;
 }
 
-/**
- * Returns the ring that a Service port routes to, if there is exactly one. A pod can be in several rings, one per port.
- */
+/** Returns the ring that a Service port routes to, if there is exactly one. A pod has one ring per port. */
 function ringForServicePort(
   { target }: ServicePort,
   selected: readonly BackendPod[],
