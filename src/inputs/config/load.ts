@@ -35,7 +35,7 @@ export class ConfigError extends Error {
   }
 }
 
-/** Reads and checks `file`. Throws a ConfigError. */
+/** Throws a ConfigError. */
 export function loadConfig(file: string, env: Env): Config {
   return parseConfig(readConfigText(file), file, env);
 }

@@ -5,18 +5,12 @@
  * useful for later frames, and a slow member must not be mistaken for a missing one.
  */
 
-/**
- * The default of `limits.strangerWait`, which is how long an unknown peer's frames wait while the fence looks the peer
- * up. A longer setting does not change the times in LookupTimes.
- */
+/** The default of `limits.strangerWait`. A longer setting does not change the times in LookupTimes. */
 export const STRANGER_WAIT_MS = 2_000;
 
 /** When the steps of looking up an unknown peer start, and how long they wait. All times are in milliseconds. */
 export interface LookupTimes {
-  /**
-   * When to retry an unanswered DNS query, measured from the first query. There are two retries, so a look-up still
-   * succeeds if two queries are lost.
-   */
+  /** When to retry an unanswered DNS query, measured from the first query. */
   readonly dnsRetriesMs: readonly number[];
   /** If one of the ring's pods has no address yet, a look-up waits up to this long for the pod to get one. */
   readonly podAddressMs: number;

@@ -15,10 +15,7 @@ type Say = (level: Note['level'], message: string, ...path: Path) => void;
 /** A shorter token could be brute-forced over the network. */
 const TOKEN_MIN_CHARACTERS = 16;
 
-/**
- * Returns the warnings and notes for a file. `raw` is `file` before defaults were applied, and `fences` are its
- * resolved fences.
- */
+/** `raw` is `file` before defaults were applied, and `fences` are its resolved fences. */
 export function findNotes(file: ConfigFile, raw: unknown, fences: readonly FenceConfig[]): Note[] {
   const notes: Note[] = [];
   const say: Say = (level, message, ...path) => notes.push({ level, path, message });
@@ -75,10 +72,7 @@ function noteAnywhere(fence: FenceFile, stage: string, note: Say): void {
 /** A CIDR with a shorter prefix causes a warning. The largest private network, fc00::/7, has this prefix length. */
 const PREFIX_MIN_BITS = 7;
 
-/**
- * Warns about very wide CIDRs on the allowlist. The warning appears even at `observe`, because a user can change the
- * stage with a command, without editing the configuration file.
- */
+/** Warns even at `observe`, because a command can change the stage without an edit of the file. */
 function noteWideNetworks({ admit }: FenceFile, note: Say): void {
   for (const [i, text] of admit.cidrs.entries()) {
     const cidr = parseCidr(text);
@@ -98,7 +92,6 @@ function noteWideNetworks({ admit }: FenceFile, note: Say): void {
   }
 }
 
-/** Adds a note that explains how a fence chooses its initial stage when no stage is configured. */
 function noteStart({ stage }: FenceFile, stateFile: string, floor: string, note: Say): void {
   const first = `${stateFile === '' ? '' : 'the state file, then '}the peers' fences`;
   const last =
@@ -109,10 +102,7 @@ function noteStart({ stage }: FenceFile, stateFile: string, floor: string, note:
   note('info', `${what}: the initial stage comes from ${first}, and defaults to ${last}`);
 }
 
-/**
- * Adds the notes about TLS settings. `has` returns whether the file sets a value explicitly, even if it equals the
- * default.
- */
+/** `has` returns whether the file sets a value explicitly, even if it equals the default. */
 function noteTls({ app, tls }: FenceFile, has: (...path: Path) => boolean, note: Say): void {
   if (!app.transport.endsWith('-tls')) {
     for (const key of ['clientAuth', 'verifyServer'] as const) {
@@ -140,7 +130,6 @@ export function isSet(raw: unknown, path: Path): boolean {
   return valueAt(raw, path) !== undefined;
 }
 
-/** Notes the limitations of inspection and quarantine under this fence's settings. */
 function noteInspection({ admit, limits, quarantine }: FenceFile, stage: string, note: Say): void {
   if (limits.inspectBytesPerSecond === 0) {
     if (admit.names.length > 0) {

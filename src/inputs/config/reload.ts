@@ -9,16 +9,12 @@ import { namesText } from '../../base/terminal/text.ts';
 import type { Config } from './resolve.ts';
 import type { FenceFile } from './schema.ts';
 
-/**
- * A new configuration may set a stage that the fence cannot enter yet. This is the interval between attempts to apply
- * it.
- */
+/** The interval between attempts to apply a configuration whose stage the fence cannot enter yet. */
 export const TRY_AGAIN_MS = 5_000;
 
 /**
- * While a new configuration cannot be applied yet, `onResult` is called with the reason. This is the minimum interval
- * between those calls for the same file content. The reasons contain figures that change constantly, so repeats cannot
- * be detected by comparing the text.
+ * The minimum interval between two `waits` results for the same content. Their reasons contain figures that change
+ * constantly, so repeats cannot be detected by comparing the text.
  */
 export const WAIT_SAID_MS = 60_000;
 
@@ -65,7 +61,6 @@ export interface Reload {
   take(text: string): Promise<void>;
   /** Whether `text` is the latest text passed to `take`, even if that text was rejected or is still pending. */
   has(text: string): boolean;
-  /** Reports that the file cannot be read. */
   unreadable(why: string): void;
   last(): LastReload;
   stop(): void;
@@ -83,10 +78,7 @@ export function createReload(options: ReloadOptions): Reload {
   let again = false;
   let stopped = false;
   let cancel = () => {};
-  /**
-   * Whether a new configuration is only partly in effect. The new allowlist applies immediately, even if the fence
-   * cannot enter the new stage yet.
-   */
+  /** Whether only the allowlist of a new configuration is in effect. */
   let partlyTaken = false;
   /** The file content and the time of the last `onResult` call. */
   let told: { readonly text: string | undefined; readonly atMs: number } | undefined;

@@ -17,7 +17,7 @@ import { parseEndpoint } from './units.ts';
 
 /** A validated configuration: the resolved fences, and the file that they came from. */
 export interface Config {
-  /** The resolved fences. Empty in a gateway's configuration. */
+  /** Empty in a gateway's configuration. */
   readonly fences: readonly FenceConfig[];
   readonly gateway: GatewayFile | undefined;
   /** The admin API's address and token. If `writeToken` is empty, only loopback clients may change a stage. */
@@ -35,20 +35,11 @@ export interface FenceConfig {
   readonly name: string;
   /** The ring's name. */
   readonly cluster: string;
-  /**
-   * The cluster label, 1 to 255 bytes. It is normally `cluster` encoded as UTF-8. It differs if the gateways or
-   * sidecars have adopted a label that the ring's apps already use.
-   */
+  /** The cluster label, 1 to 255 bytes: `cluster` in UTF-8, unless a label that the apps already use was adopted. */
   readonly label: Uint8Array;
-  /**
-   * Set while the ring changes its cluster label: either the next label or the previous one. Inbound frames may carry
-   * this label or `label`.
-   */
+  /** While the ring changes its cluster label: the next or previous one, which inbound frames may also carry. */
   readonly secondLabel?: Uint8Array | undefined;
-  /**
-   * Whether another ring may use the same cluster label. If so, the label does not prove that a peer belongs to this
-   * ring. Only the allowlist proves that.
-   */
+  /** Whether another ring may use the same cluster label. If so, only the allowlist proves that a peer belongs. */
   readonly isLabelShared?: boolean | undefined;
   /**
    * Whether a peer must be on the allowlist even if it sends the ring's cluster label. This applies only while the DNS
@@ -72,10 +63,7 @@ export interface FenceConfig {
   readonly isLabelConfirmed?: boolean | undefined;
   /** Why the label looks like a mistake, and how to correct it. */
   readonly labelWarning?: string;
-  /**
-   * The configured stage. If undefined, the fence takes its initial stage from the state file, from the fences of the
-   * first peers that it meets, or from `floor`.
-   */
+  /** The configured stage. Without one, the initial stage comes from the state file, the first peers, or `floor`. */
   readonly stage: Stage | undefined;
   /** Whether the fence advances through the stages automatically. */
   readonly auto: boolean;
@@ -84,35 +72,23 @@ export interface FenceConfig {
    * this stage. Without a leader, the fence advances by itself whenever the next step is safe.
    */
   readonly goal?: Stage;
-  /**
-   * Gateways only: the stage configured for this fence alone. Ring-wide stage changes do not move the fence past it.
-   */
+  /** Gateways only: the stage configured for this fence alone. Ring-wide changes do not move the fence past it. */
   readonly ownStage?: Stage;
   /** Gateways only: the fence's initial stage if its ring is new. */
   readonly birthStage?: Stage | undefined;
-  /**
-   * The lowest stage that the fence can run at, normally `observe`. Some fences must add or strip the cluster label
-   * between the app and the network. Their lowest stage is `accept`, because a fence rewrites nothing at `observe`.
-   */
+  /** The lowest possible stage. It is `accept` if the fence must add or strip the cluster label. */
   readonly floor: 'observe' | 'accept';
   /** The highest stage that the fence can reach, and the reason for the limit. Undefined if all stages are possible. */
   readonly ceiling: { readonly stage: Stage; readonly why: string } | undefined;
-  /**
-   * The three configured label modes. They say whether the app sends the cluster label, whether the app accepts it, and
-   * whether members without a fence send it. Each mode defaults to `none`. For the values in effect, see `labelModes`
-   * on the running fence.
-   */
+  /** As configured, with `none` as the default. For the values in effect, see `labelModes` on the running fence. */
   readonly labelModes: LabelModes;
   /** The names of the label modes (`sends`, `takes`, `wire`) whose values the fence detects from its app's traffic. */
   readonly learnedModes: readonly (keyof LabelModes)[];
-  /**
-   * Set if this fence replaces another one. It holds what the previous fence detected about the app's cluster label.
-   */
+  /** If this fence replaces another one: what that one detected about the app's cluster label. */
   readonly learned?: LearnedLabel | undefined;
   readonly mode: ListenMode | TransparentMode;
   /** The configured `engine` setting. The engine that is actually used depends only on `mode`. */
   readonly engine: FenceFile['engine'];
-  /** The allowed networks. */
   readonly cidrs: readonly Cidr[];
   /** The DNS names and pod selections whose addresses are allowed. */
   readonly sources: readonly Source[];
@@ -120,10 +96,7 @@ export interface FenceConfig {
   readonly pods?: PodSelection | undefined;
   /** Patterns that member names must match. If empty, any name is allowed. */
   readonly names: readonly string[];
-  /**
-   * How long an address stays allowed after it disappears from DNS. The same duration has a second use: if a member is
-   * not on the allowlist, the fence waits this long before it warns about the member.
-   */
+  /** How long an address stays allowed after it leaves DNS, and how long a warning about an unlisted member waits. */
   readonly graceMs: number;
   readonly unterminatedTls: 'pass' | 'reject';
   readonly isUnterminatedTlsExplicit: boolean;
@@ -134,22 +107,16 @@ export interface FenceConfig {
   readonly stripsOtherRings: boolean;
   /** For this long after startup, every member listed in the ring's own gossip counts as belonging to the ring. */
   readonly warmUpMs: number;
-  /**
-   * How many bytes per second the fence may inspect. Inspection reads the contents of frames beyond the label header. 0
-   * turns inspection off.
-   */
+  /** Limits the reading of frames beyond their label header. 0 turns inspection off. */
   readonly inspectBytesPerSecond: number;
-  /**
-   * If the fence rejects more packets per second than this, the kernel starts to drop those packets before they reach
-   * the fence. 0 turns this off.
-   */
+  /** Beyond this rate of rejected packets, the kernel drops them before they reach the fence. 0 turns this off. */
   readonly floodPacketsPerSecond: number;
   readonly encryption: {
     readonly keyFiles: readonly string[];
     /** Whether outbound frames are re-encrypted as if the app had set the cluster label itself. */
     readonly reseal: boolean;
   };
-  /** The TLS settings. Undefined without a TLS transport. */
+  /** Undefined without a TLS transport. */
   readonly tls: Omit<FenceFile['tls'], 'unterminated'> | undefined;
   readonly streams: StreamSettings;
   readonly memory: PeerTableOptions;
@@ -169,10 +136,7 @@ export interface ListenMode {
   readonly kind: 'listen';
   readonly listen: Endpoint;
   readonly app: Endpoint;
-  /**
-   * Whether the app runs in this process and also sends through the fence. Only the demo's members do, and a
-   * configuration file cannot set it.
-   */
+  /** Whether the app runs in this process and also sends through the fence. Only the demo sets it. */
   readonly appInside?: boolean;
 }
 
@@ -207,7 +171,7 @@ export function ringKeyOf({ cluster }: Pick<FenceConfig, 'cluster'>): string {
   return hexOf(cluster);
 }
 
-/** Converts one fence's settings to a FenceConfig. `fence` must have passed findProblems. */
+/** `fence` must have passed findProblems. */
 export function resolveFence(fence: FenceFile): FenceConfig {
   const { app, limits } = fence;
   const { pods } = fence.admit;

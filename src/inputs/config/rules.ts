@@ -1,5 +1,7 @@
 /** Checks that involve several settings. A file can be invalid even though each field matches the schema. */
+
 import { type LabelModes, whyNotObserve } from '../../core/policy/stage.ts';
+import { isWildcard } from '../../proxy/addresses.ts';
 import { findClash } from '../../proxy/transparent/kernel/rules.ts';
 import { ofSamples } from './gateway.ts';
 import type { Path, Problem } from './problem.ts';
@@ -45,10 +47,7 @@ export function findFenceProblems(fence: FenceFile): Problem[] {
   return problems;
 }
 
-/**
- * The error message for a fence's `local` setting, which has no effect. The setting is rejected rather than ignored, so
- * that nobody assumes that it works.
- */
+/** The setting is rejected rather than ignored, so that nobody assumes that it works. */
 const LOCAL_WHY = 'has no effect: to configure a gateway, replace the fences section with gateway';
 
 function checkMode({ transparent, listen, app, engine }: FenceFile, report: Report): void {
@@ -90,10 +89,6 @@ function isOwnApp(listen: string, app: string): boolean {
   const target = parseEndpoint(app);
   if (fence === undefined || target === undefined || fence.port !== target.port) return false;
   return fence.address === target.address || (isWildcard(fence.address) && /^(127\.|::1$)/.test(target.address));
-}
-
-function isWildcard(address: string): boolean {
-  return address === '0.0.0.0' || address === '::';
 }
 
 /** Explains why a fence in listen mode cannot go beyond `accept` if its app sends no cluster label. */
@@ -197,10 +192,7 @@ function checkAdminPort({ fences, admin }: ConfigFile, report: Report): void {
   if (clash !== undefined) report(`port ${own.port} is already used by the fence ${clash.name}`, 'admin', 'address');
 }
 
-/**
- * Returns the configured `app.sends`, `app.takes` and `wire` settings, which describe who sends and accepts the cluster
- * label. These settings apply until the fence detects other values in its app's traffic.
- */
+/** The configured modes apply until the fence detects other values in its app's traffic. */
 export function labelModesOf({ app: { sends = 'none', takes = 'none' }, wire = 'none' }: FenceFile): LabelModes {
   return { sends, takes, wire };
 }

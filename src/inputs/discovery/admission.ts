@@ -27,10 +27,6 @@ import type { Discovery, Subscription } from './discovery.ts';
 import type { PodRecords } from './pod-records.ts';
 import { merged, SourceResolver, type SourceStatus } from './resolver.ts';
 
-/**
- * How often the allowlist reads address information from the gossip view (the fence's record of what gossip says about
- * members).
- */
 const GOSSIP_INTERVAL_MS = 1_000;
 
 /**
@@ -52,10 +48,7 @@ const EVERYONE: readonly Cidr[] = [
   { address: '::', prefix: 0, family: 'ipv6' },
 ];
 
-/**
- * The maximum number of CIDRs in effect. A reload keeps the previous CIDRs until all sources have responded, so
- * repeated reloads can accumulate them.
- */
+/** A reload keeps the previous CIDRs until all sources have responded, so repeated reloads can accumulate them. */
 const CIDRS_MAX = 10_000;
 
 export interface AdmissionConfig {
@@ -115,10 +108,7 @@ export class FenceAdmission {
   #rules = NO_ADMISSION_RULES;
   #identity: IdentityRules | undefined;
   #answeredMs: number | undefined;
-  /**
-   * One callback for each call of `ask()` that is still waiting. The callbacks run whenever DNS or the API server
-   * responds. proxy/pending-frames.ts limits the number of waiting calls.
-   */
+  /** One callback for each waiting call of `ask()`. proxy/pending-frames.ts limits their number. */
   readonly #waiting = new Set<() => void>();
   #onChange: (rules: AdmissionRules) => void = () => {};
   #cancel: (() => void) | undefined;
@@ -174,10 +164,7 @@ export class FenceAdmission {
     this.#updateRules();
   }
 
-  /**
-   * Updates the allowlist from what gossip says about member addresses, without waiting for the next poll. Call this
-   * when the fence has just rejected a peer because of the peer's address.
-   */
+  /** Besides the regular poll, call this when the fence has just rejected a peer because of its address. */
   readGossip(): void {
     const { gossip, clock } = this.#options;
     const latest = gossip?.addressRules(clock.now()) ?? NO_ADDRESS_RULES;
@@ -193,32 +180,27 @@ export class FenceAdmission {
    */
   async ask({ address }: UnclearPeer): Promise<void> {
     this.readGossip();
-    // If DNS or the API server already lists the peer, the fence rejected it for another reason. Asking again cannot
-    // help.
+    // A listed peer was rejected for another reason, so asking again cannot help.
     if (this.#listed.has(address)) return;
     const roundOver = this.#resolver.ask();
-    let check = () => {};
-    const isListed = new Promise<void>((resolve) => {
-      check = () => {
-        if (this.#listed.has(address)) resolve();
-      };
-    });
+    const { promise: isListed, resolve } = Promise.withResolvers<void>();
+    const check = () => {
+      if (this.#listed.has(address)) resolve();
+    };
     this.#waiting.add(check);
     await Promise.race([roundOver, isListed]);
     this.#waiting.delete(check);
   }
 
-  /** Returns the addresses from each source's last successful response. */
   listed(): readonly string[] {
     return this.#resolver.listed();
   }
 
-  /** Returns the gossip port that a source lists for the address (`PortListing.gossipPortAt`). */
   listedPortAt(address: string, knownPorts: readonly number[]): number | undefined {
     return this.#resolver.listedPortAt(address, knownPorts);
   }
 
-  /** Returns the addresses that the DNS sources list. Returns the same array object until the addresses change. */
+  /** Returns the same array until the addresses change. */
   listedByDns(): readonly string[] {
     return this.#resolver.listedByDns();
   }
@@ -234,16 +216,11 @@ export class FenceAdmission {
     return optional.size === 0 ? this.listed() : this.listed().filter((address) => !optional.has(address));
   }
 
-  /** A host can have several addresses. Returns one list of addresses for each such host (SourceAnswer.hosts). */
   hosts(): readonly (readonly string[])[] {
     return this.#resolver.hosts();
   }
 
-  /**
-   * Whether `address` will be rejected once any grace period has ended. An address stays allowed for that period after
-   * it disappears from the sources (DNS or the pod list). Returns true if sources are configured, no source lists the
-   * address, and no configured CIDR contains it.
-   */
+  /** Whether `address` will be rejected once its grace period, if any, has ended. */
   isLeaving(address: string): boolean {
     return this.#config.sources.length > 0 && !this.#listed.has(address) && !this.#byCidr.admits(address);
   }
@@ -263,10 +240,7 @@ export class FenceAdmission {
     return delistedMs !== undefined && this.#options.clock.now() - delistedMs < this.#config.graceMs;
   }
 
-  /**
-   * Whether the allowlist consists only of the ring's pods, with neither CIDRs nor DNS names, and the pod list is up to
-   * date.
-   */
+  /** Whether the allowlist consists only of the ring's pods, and the pod list is up to date. */
   admitsOnlyPods(): boolean {
     const sources = this.sources();
     const arePods = sources.length > 0 && sources.every(({ kind }) => kind === 'pods');
@@ -282,7 +256,6 @@ export class FenceAdmission {
     return this.sources().every(({ kind, problem }) => kind !== 'pods' || problem === undefined);
   }
 
-  /** Whether every source has answered at least once. */
   answered(): boolean {
     return this.#resolver.answered();
   }
@@ -425,10 +398,7 @@ function byCidrAlone({ cidrs }: AdmissionConfig): Admission {
   return createAdmission({ ...NO_ADMISSION_RULES, cidrs, byListing: true });
 }
 
-/**
- * Whether two sets of rules are the same. A list in the rules is replaced whenever it changes, so comparing lists by
- * identity is enough.
- */
+/** A list in the rules is replaced whenever it changes, so comparing lists by identity is enough. */
 function isSame<Rules extends object>(a: Rules, b: Rules): boolean {
   const keys = new Set([...Object.keys(a), ...Object.keys(b)]) as Set<keyof Rules>;
   return [...keys].every((key) => a[key] === b[key] || (isEmpty(a[key]) && isEmpty(b[key])));

@@ -15,10 +15,7 @@ import { type SelectedPodsOptions, watchSelectedPods } from './selected-pods.ts'
 
 /** One fence's access to DNS and to the ring's pod list. */
 export interface Subscription extends Pick<WatchedPods, 'releasePodsAt'> {
-  /**
-   * Looks up a DNS name or a pod list. On failure, rejects with an Error that explains the cause. `signal` aborts the
-   * look-up. If `atOnce` is true, the look-up does not wait for pods that have no address yet.
-   */
+  /** See `ResolverOptions.lookup`. */
   lookup(source: Source, signal: AbortSignal, atOnce: boolean, times?: LookupTimes): Promise<SourceAnswer>;
   stop(): void;
 }

@@ -32,7 +32,6 @@ const TARGETS_AT_ONCE = 32;
 /** How long a name in the hosts file waits for DNS. A host that relies on that file may have no name server. */
 export const DNS_BESIDE_HOSTS_MS = 500;
 
-/** Descriptions of the c-ares error codes. */
 const WORDS: Readonly<Record<string, string>> = {
   ESERVFAIL: 'the server failed (SERVFAIL)',
   EREFUSED: 'the server refused (REFUSED)',
@@ -276,9 +275,7 @@ const ARES = { timeout: 60_000, tries: 2 } as const;
  * separate query. Earlier attempts stay open, and the first response wins.
  */
 interface Questions {
-  /**
-   * Resolves with the first response to `question`. Rejects with the resolver's error, or with ETIMEOUT on a timeout.
-   */
+  /** Resolves with the first response. Rejects with the resolver's error, or with ETIMEOUT on a timeout. */
   ask<T>(question: (resolver: Resolver) => Promise<T>): Promise<T>;
   /** Cancels all current and future queries. They reject with ECANCELLED. */
   end(): void;
@@ -353,10 +350,7 @@ const NAME_MAX_CHARS = 253;
 export interface ResolvConf {
   /** Domains to try, in order, without a final dot. */
   readonly search: readonly string[];
-  /**
-   * A DNS name that contains at least this many dots is tried as an absolute name before the search domains are
-   * appended.
-   */
+  /** A name with at least this many dots is tried as an absolute name first. */
   readonly ndots: number;
 }
 
@@ -395,10 +389,7 @@ function resolvConfOfPod({ search, ndots }: ResolvConf, { namespace, searches = 
   return { search: [...ofNamespace, ...search, ...searches.map((domain) => domain.replace(/\.$/, ''))], ndots };
 }
 
-/**
- * Returns the names to query, in order. A name with a final dot is absolute. A name with at least `ndots` dots is tried
- * as absolute first.
- */
+/** Returns the names to query, in order. A name with a final dot is absolute. */
 export function candidatesOf(name: string, { search, ndots }: ResolvConf): string[] {
   if (name.endsWith('.')) return [name.slice(0, -1)];
   const inDomains = search.map((domain) => (domain === '' ? name : `${name}.${domain}`));

@@ -21,8 +21,8 @@ export const SIBLING_EXPECTED_MS = 60_000;
 export interface RingMember {
   readonly pod: Pick<Pod, 'addresses'> & Partial<Pick<Pod, 'uid' | 'node'>>;
   /**
-   * `siblingOf` is set for a sibling. A sibling is a member only if it listens on the gossip port. Only the gateway on
-   * the sibling's node can see whether it does.
+   * `siblingOf` is set for a sibling: a pod of the same release without the member label. It is a member only if it
+   * listens on the gossip port. Only the gateway on the sibling's node can see whether it does.
    */
   readonly origin?: { readonly siblingOf?: unknown };
   /** The pod's gossip ports, each with the name of its ring. */
@@ -60,20 +60,10 @@ export interface WatchedPods {
   stop(): void;
 }
 
-interface RingPods {
-  /**
-   * For each sibling (a pod of the same release without the member label) that has no address yet, keyed by UID: the
-   * deadline for getting one (see SIBLING_EXPECTED_MS).
-   */
+interface RingPods extends Pick<SourceAnswer, 'addresses' | 'optional'> {
+  readonly hosts: NonNullable<SourceAnswer['hosts']>;
+  /** For each sibling that has no address yet, by UID: the deadline for getting one (SIBLING_EXPECTED_MS). */
   readonly expected?: ReadonlyMap<string | undefined, number>;
-  readonly addresses: readonly string[];
-  /** The addresses of the pods that have more than one address, grouped by pod. */
-  readonly hosts: readonly (readonly string[])[];
-  /**
-   * The addresses of siblings (pods of the same release without the member label). These addresses are on the
-   * allowlist, but it is normal for them to have no member.
-   */
-  readonly optional?: readonly string[];
   /** Undefined if all pods gossip on the same port. */
   readonly ports?: PortListing | undefined;
   /** When to stop waiting for pods that have no address yet. */

@@ -16,22 +16,13 @@ import type { PortListing } from './listed-ports.ts';
  */
 export const ROUND_GAP_MS = 1_000;
 
-/**
- * The timeout of one look-up. DNS look-ups have a shorter timeout of their own, so this timeout only catches a look-up
- * that hangs.
- */
+/** DNS look-ups have a shorter timeout of their own, so this one only catches a look-up that hangs. */
 export const LOOKUP_TIMEOUT_MS = 10_000;
 
-/**
- * The maximum number of addresses in one answer. A 64 KiB DNS message holds about 6,000, so a longer answer is not
- * genuine.
- */
+/** The limit for one answer. A 64 KiB DNS message holds about 6,000, so a longer answer is not genuine. */
 export const ADDRESSES_MAX = 10_000;
 
-/**
- * After a source is removed from the configuration, its addresses stay allowed for a while. This is the maximum number
- * of such sources. Beyond it, the oldest are dropped.
- */
+/** The maximum number of removed sources whose addresses are still allowed. Beyond it, the oldest are dropped. */
 export const GONE_MAX = 64;
 
 /** The maximum number of addresses in the grace period, per source. Beyond it, the oldest are dropped. */
@@ -56,15 +47,9 @@ export interface SourceAnswer {
   readonly isExact?: boolean;
   /** Set if the answer may be stale. It is the last time at which the answer was known to be correct. */
   readonly asOfMs?: number;
-  /**
-   * A host can have several addresses, and its member appears at only one of them. This holds one list of addresses for
-   * each such host.
-   */
+  /** The addresses of each host that has several. Its member appears at only one of them. */
   readonly hosts?: readonly (readonly string[])[];
-  /**
-   * The entries of `addresses` that may or may not have a member. The fence allows these addresses, but never reports a
-   * member as missing there.
-   */
+  /** The entries of `addresses` that need not have a member, so none is ever reported as missing there. */
   readonly optional?: readonly string[];
   /** The ports at these addresses, if the source has any: an SRV name, or pods that declare their ports. */
   readonly ports?: PortListing | undefined;
@@ -100,10 +85,7 @@ interface ResolverOptions {
    * no source listed before, but is empty when a source answers for the first time.
    */
   onChange(newlyListed: readonly string[]): void;
-  /**
-   * Called with a reason in `why` when a source starts failing or its answer becomes empty. Called with undefined when
-   * the source recovers.
-   */
+  /** Called when a source starts failing or its answer becomes empty, and with undefined when it recovers. */
   onProblem(source: Source, why: string | undefined): void;
 }
 
@@ -128,10 +110,7 @@ export class SourceResolver {
   /** The round of look-ups that is scheduled or running. Always set while the resolver is running and has sources. */
   #round: Round | undefined;
   #isUnderWay = false;
-  /**
-   * Set if the sources changed while look-ups were running. The next round of look-ups then starts as early as
-   * possible.
-   */
+  /** Whether the sources changed during this round. The next one then starts as early as possible. */
   #hasNewSources = false;
   #roundStartedMs = Number.NEGATIVE_INFINITY;
   #cancelExpiry = () => {};
@@ -142,18 +121,12 @@ export class SourceResolver {
     this.#states = options.sources.map((source) => new SourceState(source));
   }
 
-  /**
-   * Returns the allowed addresses: the last successful answers, plus addresses in the grace period. The array is
-   * sorted, and stays the same until its content changes.
-   */
+  /** Returns `listed()` and the addresses in the grace period. Sorted, and the same array until it changes. */
   addresses(): readonly string[] {
     return this.#addresses;
   }
 
-  /**
-   * Returns the addresses in the last successful answers. The array is sorted, and stays the same until its content
-   * changes.
-   */
+  /** Returns the addresses in the last successful answers. Sorted, and the same array until it changes. */
   listed(): readonly string[] {
     return this.#listed;
   }
@@ -162,28 +135,23 @@ export class SourceResolver {
     return this.#listedByDns;
   }
 
-  /** Returns one list of addresses for each host that has more than one address, from all sources. */
   hosts(): readonly (readonly string[])[] {
-    return this.#states.flatMap(({ hosts }) => hosts);
+    return this.#states.flatMap(({ details }) => details.hosts ?? []);
   }
 
-  /** Returns the allowed addresses that may or may not have a member. The result covers all sources. */
   optional(): ReadonlySet<string> {
-    return new Set(this.#states.flatMap(({ optional }) => optional));
+    return new Set(this.#states.flatMap(({ details }) => details.optional ?? []));
   }
 
-  /**
-   * Returns the Services that route to the listed pods. At most one source provides Services. Returns the same array
-   * object until the Services change.
-   */
+  /** At most one source provides Services. */
   services(): readonly RingService[] | undefined {
-    return this.#states.find(({ services }) => services !== undefined)?.services;
+    return this.#states.find(({ details }) => details.services !== undefined)?.details.services;
   }
 
   /** Returns the gossip port that a source lists for the address (`PortListing.gossipPortAt`). */
   listedPortAt(address: string, knownPorts: readonly number[]): number | undefined {
-    for (const { ports } of this.#states) {
-      const port = ports?.gossipPortAt(address, knownPorts);
+    for (const { details } of this.#states) {
+      const port = details.ports?.gossipPortAt(address, knownPorts);
       if (port !== undefined) return port;
     }
     return undefined;
@@ -207,10 +175,7 @@ export class SourceResolver {
     return this.#nextRound()?.over ?? Promise.resolve();
   }
 
-  /**
-   * Looks up the pods immediately and separately from the other sources, so that a slow DNS server does not delay pod
-   * changes.
-   */
+  /** Looks up the pods at once and outside a round, so that a slow DNS server does not delay pod changes. */
   renewPods(): void {
     const state = this.#states.find(({ source }) => source.kind === 'pods');
     if (state !== undefined && this.#isRunning) this.#lookUp(state, true, () => this.#isRunning);
@@ -257,10 +222,7 @@ export class SourceResolver {
     this.#isUnderWay = false;
   }
 
-  /**
-   * Returns the round of look-ups that is running. If there is none, schedules one as early as ROUND_GAP_MS allows.
-   * Returns undefined if the resolver is stopped or has no sources.
-   */
+  /** Returns the running round, or schedules one as early as ROUND_GAP_MS allows. */
   #nextRound(): Round | undefined {
     if (!this.#isRunning || this.#states.length === 0) return undefined;
     if (this.#isUnderWay) return this.#round;
@@ -341,21 +303,8 @@ export class SourceResolver {
     return { done, abort: () => controller.abort() };
   }
 
-  #take(
-    state: SourceState,
-    {
-      addresses,
-      problem,
-      origin,
-      isAbsent = false,
-      isExact = false,
-      hosts = [],
-      optional = [],
-      ports,
-      services,
-      asOfMs,
-    }: SourceAnswer,
-  ): void {
+  #take(state: SourceState, answer: SourceAnswer): void {
+    const { addresses, problem, isAbsent, isExact, asOfMs, ...details } = answer;
     const isFirst = state.lastSuccessMs === 0;
     // A DNS name that has never existed may be a typo. Do not count this result as an answer, because an empty answer
     // could cut members off.
@@ -368,12 +317,8 @@ export class SourceResolver {
       this.#setProblem(state, `the answer has more than ${ADDRESSES_MAX} addresses`);
       return;
     }
-    state.origin = origin;
-    state.hosts = hosts;
-    state.optional = optional;
-    state.ports = ports;
-    const hasOtherServices = state.services !== services;
-    state.services = services;
+    const hasOtherServices = state.details.services !== details.services;
+    state.details = details;
     const before = new Set(this.#listed);
     const isChanged = state.answer(found, asOfMs ?? this.#options.clock.now(), isExact);
     this.#setProblem(state, state.hasOverflow ? OVERFLOW_PROBLEM : problem);
@@ -385,10 +330,7 @@ export class SourceResolver {
     if (state.setProblem(why)) this.#options.onProblem(state.source, why);
   }
 
-  /**
-   * Drops addresses whose grace period has ended, and schedules the next expiry. Does nothing while a round of look-ups
-   * is running.
-   */
+  /** Drops addresses whose grace period has ended, and schedules the next expiry. Does nothing during a round. */
   #expire(): void {
     if (this.#isUnderWay) return;
     this.#cancelExpiry();
@@ -408,9 +350,7 @@ export class SourceResolver {
     this.#publish([], false);
   }
 
-  /**
-   * Recomputes the address lists. If `isChanged` is true, calls `onChange` even if the allowed addresses are unchanged.
-   */
+  /** With `isChanged`, calls `onChange` even if the allowed addresses are the same. */
   #publish(newlyListed: readonly string[], isChanged: boolean): void {
     const before = this.#addresses;
     this.#addresses = merged(
@@ -448,19 +388,8 @@ class SourceState {
   readonly key: string;
   /** The addresses in the last successful answer. */
   listed: ReadonlySet<string> = new Set();
-  /**
-   * Some hosts in the last successful answer have several addresses. This holds one list of addresses for each such
-   * host.
-   */
-  hosts: readonly (readonly string[])[] = [];
-  /** The addresses in the last successful answer that may or may not have a member. */
-  optional: readonly string[] = [];
-  /** Where the last successful answer was found. */
-  origin: string | undefined;
-  /** The ports in the last successful answer. */
-  ports: PortListing | undefined;
-  /** The Services in the last successful answer. */
-  services: readonly RingService[] | undefined;
+  /** The rest of that answer. */
+  details: Pick<SourceAnswer, 'origin' | 'hosts' | 'optional' | 'ports' | 'services'> = {};
   /** The time of the last successful answer, or 0 until the source has answered. */
   lastSuccessMs = 0;
   /** Whether more than LEFT_MAX addresses were in the grace period after the last change. */
@@ -477,19 +406,17 @@ class SourceState {
   }
 
   view(): SourceStatus {
+    const { origin } = this.details;
     return {
       ...this.source,
       lastSuccessMs: this.lastSuccessMs,
       problem: this.#problem,
       addresses: this.listed.size,
-      ...(this.origin !== undefined && { answer: { origin: this.origin, addresses: this.listed } }),
+      ...(origin !== undefined && { answer: { origin, addresses: this.listed } }),
     };
   }
 
-  /**
-   * Records the source's problem, and returns whether the caller should log it. That is the case if a problem has
-   * started or ended, or if the answer has just become empty.
-   */
+  /** Returns whether to log the problem: it has started or ended, or the answer has just become empty. */
   setProblem(why: string | undefined): boolean {
     const isChanged =
       (this.#problem === undefined) !== (why === undefined) || (this.#isNewlyEmpty && why !== undefined);
@@ -506,10 +433,7 @@ class SourceState {
     return this.listed.size === 0 && this.#left.size === 0;
   }
 
-  /**
-   * Records a successful answer. Returns whether it is the first one or differs from the previous one. With `isExact`,
-   * missing addresses get no grace period.
-   */
+  /** Returns whether the answer is the first one, or differs from the previous one. */
   answer(found: ReadonlySet<string>, nowMs: number, isExact = false): boolean {
     const isSame = this.lastSuccessMs > 0 && found.size === this.listed.size && found.isSubsetOf(this.listed);
     if (!isSame) this.#list(found, nowMs);
@@ -525,10 +449,7 @@ class SourceState {
     this.#problem = undefined;
   }
 
-  /**
-   * Drops the addresses that disappeared before `beforeMs`. Returns when the oldest remaining one disappeared, or
-   * Infinity if none remains.
-   */
+  /** Drops the addresses that disappeared before `beforeMs`. Returns when the oldest remaining one disappeared. */
   expire(beforeMs: number): number {
     for (const [address, leftMs] of this.#left) {
       if (leftMs >= beforeMs) return leftMs;

@@ -1,7 +1,4 @@
-/**
- * Implements the `admit.pods` setting for a sidecar. This module watches the pods that match the setting's selector,
- * and lists their addresses for the allowlist. A gateway lists the pods of its rings in the same way.
- */
+/** Implements `admit.pods` for a sidecar: watches the selected pods, and lists their addresses for the allowlist. */
 
 import type { Clock } from '../../base/process/clock.ts';
 import { sourceText } from '../../core/policy/source.ts';
@@ -23,10 +20,7 @@ export interface SelectedPodsOptions {
   onFault(fault: Fault): void;
 }
 
-/**
- * Starts watching the selected pods immediately. Never throws. If the pods cannot be watched, calls to `lookup` on the
- * returned object fail instead.
- */
+/** Starts watching immediately. Never throws: if the pods cannot be watched, `lookup` fails instead. */
 export function watchSelectedPods(
   selection: PodSelection,
   { clock, onChange, onFault }: SelectedPodsOptions,

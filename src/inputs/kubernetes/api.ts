@@ -32,7 +32,6 @@ export const WATCH_GRACE_MS = 10_000;
  */
 export const BUFFERED_MAX_BYTES = 32 * 1024 * 1024;
 
-/** The idle time before TCP keep-alive probes start. */
 const KEEP_ALIVE_MS = 15_000;
 
 /** How long an idle connection is kept for reuse. */
@@ -261,7 +260,6 @@ function createLimit(clock: Clock, caller: AbortSignal | undefined) {
   };
 }
 
-/** Reads the credential files, and returns them as request options. */
 async function readCredentials({ tokenFile, caFile, certFile, keyFile }: ApiSettings) {
   const [token, ca, cert, key] = await Promise.all([tokenFile, caFile, certFile, keyFile].map(readText));
   if (token !== undefined && !/^[\x21-\x7e]+\s*$/.test(token)) throw new ApiError(`${tokenFile} contains no token`);

@@ -1,7 +1,7 @@
 /** Lists the ports that pods declare, with their protocols, which `Pod` does not keep. */
 import type { KubernetesApi } from './api.ts';
 import { fieldsOf, listOf, textOf, textsOf } from './fields.ts';
-import { podPaths } from './pod-watch.ts';
+import { podsIn } from './pod-watch.ts';
 import { listAll } from './watch.ts';
 
 export interface DeclaredPort {
@@ -18,12 +18,9 @@ export interface PodPorts {
 
 /** Lists all pods in `namespaces`. Rejects with an ApiError. */
 export async function listPodPorts(api: KubernetesApi, namespaces: readonly string[]): Promise<readonly PodPorts[]> {
-  // To podPaths, no namespaces means the whole cluster.
+  // To podsIn, no namespaces means the whole cluster.
   if (namespaces.length === 0) return [];
-  return listAll(
-    api,
-    podPaths(namespaces).map((path) => ({ path, query: {}, read: readPodPorts })),
-  );
+  return listAll(api, podsIn(namespaces, {}, readPodPorts));
 }
 
 export function readPodPorts(object: unknown): PodPorts {

@@ -19,16 +19,11 @@ export const RENEW_MS = 5_000;
  * so the holder steps down before another process can take over.
  */
 const RENEWED_WITHIN_MS = 10_000;
-/**
- * How often the Lease is checked. Each process starts at a random offset, so that few compete for a free Lease at once.
- */
+/** Each process starts at a random offset in this interval, so that few compete for a free Lease at once. */
 const POLL_INTERVAL_MS = 1_000;
 /** The backoff after the API server rejects a write with 403. */
 const FORBIDDEN_PAUSE_MS = 30_000;
-/**
- * If the Lease's holder cannot do the leader's work, it writes the reason to this annotation for the other processes to
- * read.
- */
+/** Tells the other processes why the Lease's holder cannot do the leader's work. */
 export const PROBLEM_ANNOTATION = 'ringfence.dev/problem';
 
 interface Lease {
@@ -48,10 +43,7 @@ export interface ElectionOptions {
   readonly identity: string;
   /** Whether this process has enough information to act as the leader. */
   mayLead(): boolean;
-  /**
-   * Returns the reason why this process cannot do the leader's work, if there is one. The election publishes the reason
-   * in an annotation on the Lease.
-   */
+  /** Returns why this process cannot do the leader's work, if it cannot (PROBLEM_ANNOTATION). */
   problem(): string | undefined;
 }
 
@@ -115,8 +107,7 @@ export class Election {
     this.#cancel();
     this.#watch.stop();
     await Promise.race([this.#writing, new Promise((resolve) => signal.addEventListener('abort', resolve))]);
-    const wasLeader = this.isLeader();
-    if (wasLeader) await this.#write('', signal);
+    if (this.isLeader()) await this.#write('', signal);
     this.#renewedMs = Number.NEGATIVE_INFINITY;
   }
 
@@ -168,10 +159,7 @@ export class Election {
     }
   }
 
-  /**
-   * Creates the Lease, and makes this pod's DaemonSet its owner. The Lease therefore survives upgrades, and is deleted
-   * on uninstall.
-   */
+  /** This pod's DaemonSet becomes the owner, so that the Lease survives upgrades and is deleted on uninstall. */
   async #create(spec: object, signal: AbortSignal): Promise<unknown> {
     const { api, namespace, name, identity } = this.#options;
     const path = `/api/v1/namespaces/${encodeURIComponent(namespace)}/pods`;

@@ -4,9 +4,9 @@
  * pods from every node would cost many times more.
  */
 import { fieldsOf, listOf, textOf, textsOf } from './fields.ts';
-import { createNamespacedWatch, pathsIn } from './namespaced-watch.ts';
+import { createNamespacedWatch, type InNamespaces, pathsIn } from './namespaced-watch.ts';
 import { type ContainerPort, type Pod, readAddress } from './pod.ts';
-import type { Collection, Watch, WatchOptions } from './watch.ts';
+import type { Collection, Watch } from './watch.ts';
 
 export type PodAddresses = Pick<Pod, 'namespace' | 'name' | 'addresses'> & Partial<Pick<Pod, 'node'>>;
 
@@ -21,9 +21,7 @@ export interface EndpointSlice {
 
 type IsGossipPort = (port: ContainerPort) => boolean;
 
-interface EndpointWatchOptions extends WatchOptions {
-  /** The namespaces to watch, or empty for the whole cluster. */
-  readonly namespaces: readonly string[];
+interface EndpointWatchOptions extends InNamespaces {
   readonly isGossipPort: IsGossipPort;
 }
 

@@ -1,6 +1,5 @@
 /** Reads JSON values of unknown shape. A value of the wrong type counts as empty. */
 
-/** Returns the fields of an object, or no fields for any other value. */
 export function fieldsOf(value: unknown): Readonly<Record<string, unknown>> {
   return typeof value === 'object' && value !== null ? (value as Record<string, unknown>) : {};
 }

@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto';
 import type { KubernetesApi } from './api.ts';
 import { fieldsOf, textOf } from './fields.ts';
-import { createNamespacedWatch } from './namespaced-watch.ts';
+import { createNamespacedWatch, pathsIn } from './namespaced-watch.ts';
 import { type Collection, listAll, type Watch, type WatchOptions } from './watch.ts';
 
 export const RING_KIND = { apiVersion: 'ringfence.dev/v1alpha1', kind: 'GossipRing' } as const;
@@ -63,7 +63,7 @@ export function listRingObjects(
 }
 
 function ringCollections(namespaces: readonly string[]): readonly Collection<RingObject>[] {
-  const paths = namespaces.length === 0 ? [ringsPath()] : [...new Set(namespaces)].map((one) => ringsPath(one));
+  const paths = pathsIn(namespaces, `/apis/${RING_KIND.apiVersion}`, 'gossiprings');
   return paths.map((path) => ({ path, query: {}, read: readRingObject }));
 }
 
@@ -83,17 +83,14 @@ export function readRingObject(object: unknown): RingObject | undefined {
   };
 }
 
-/**
- * A ring can move from one GossipRing to another, which is called a handover. Returns the number of handovers that this
- * GossipRing's status records.
- */
+/** Returns how often the ring has moved from one GossipRing to another. */
 export function handoversOf({ status }: RingObject): number {
   return Number(status['handovers'] ?? 0);
 }
 
 /**
- * Sorts GossipRings with the same name so that the authoritative one comes first. `status.handovers` counts how often
- * the ring has moved from one GossipRing to another. The highest count wins, and the oldest GossipRing wins a tie.
+ * Sorts GossipRings with the same name so that the authoritative one comes first. The most handovers win, and the
+ * oldest GossipRing wins a tie.
  *
  * It is not enough to check which GossipRing has a status. A superseded GossipRing keeps its status if writes to its
  * namespace are rejected.

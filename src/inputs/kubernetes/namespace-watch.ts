@@ -2,9 +2,9 @@
 import type { KubernetesApi } from './api.ts';
 import { fieldsOf, textsOf } from './fields.ts';
 import { type MeshSettings, readMeshSettings } from './mesh.ts';
-import { createNamespacedWatch } from './namespaced-watch.ts';
+import { createNamespacedWatch, type InNamespaces } from './namespaced-watch.ts';
 import { readAnnotations } from './pod.ts';
-import { type Collection, listAll, type Watch, type WatchOptions } from './watch.ts';
+import { type Collection, listAll, type Watch } from './watch.ts';
 
 export interface Namespace {
   readonly uid: string;
@@ -15,17 +15,12 @@ export interface Namespace {
   readonly mesh?: MeshSettings;
 }
 
-interface NamespaceWatchOptions extends WatchOptions {
-  /** The names of the namespaces to watch; empty for all. */
-  readonly namespaces: readonly string[];
-}
-
 export interface NamespaceWatch extends Omit<Watch<Namespace>, 'objects'> {
   /** The current namespaces, as last reported by the server. */
   namespaces(): readonly Namespace[];
 }
 
-export function createNamespaceWatch({ namespaces, ...options }: NamespaceWatchOptions): NamespaceWatch {
+export function createNamespaceWatch({ namespaces, ...options }: InNamespaces): NamespaceWatch {
   const { objects, ...watch } = createNamespacedWatch(namespaces, namespaceCollections, options);
   return { ...watch, namespaces: objects };
 }
@@ -49,11 +44,5 @@ function readNamespace(object: unknown): Namespace | undefined {
   const { uid, name, labels, annotations } = fieldsOf(fieldsOf(object)['metadata']);
   if (typeof uid !== 'string' || typeof name !== 'string') return undefined;
   const mesh = readMeshSettings(textsOf(labels), textsOf(annotations));
-  return {
-    uid,
-    name,
-    labels: textsOf(labels),
-    annotations: readAnnotations(annotations),
-    ...(mesh && { mesh }),
-  };
+  return { uid, name, labels: textsOf(labels), annotations: readAnnotations(annotations), ...(mesh && { mesh }) };
 }

@@ -8,6 +8,11 @@ import { type Collection, createWatch, type Watch, type WatchOptions } from './w
  */
 export const SEPARATE_NAMESPACES_MAX = 3;
 
+export interface InNamespaces extends WatchOptions {
+  /** The namespaces to watch, or empty for the whole cluster. */
+  readonly namespaces: readonly string[];
+}
+
 interface NamespacedWatchOptions extends WatchOptions {
   /** Whether a cluster can have many objects of this kind. It applies only to a watch of the whole cluster. */
   readonly mayBeLarge?: boolean;

@@ -1,14 +1,12 @@
 /** Lists and watches pods. */
-import type { KubernetesApi } from './api.ts';
-import { createNamespacedWatch, pathsIn } from './namespaced-watch.ts';
+import type { KubernetesApi, Query } from './api.ts';
+import { createNamespacedWatch, type InNamespaces, pathsIn } from './namespaced-watch.ts';
 import { type Pod, readKeptPod, readPod } from './pod.ts';
 import { type Collection, createWatch, listAll, type Watch, type WatchOptions } from './watch.ts';
 
-interface PodWatchOptions extends WatchOptions {
+interface PodWatchOptions extends InNamespaces {
   /** Kubernetes label selectors, at least one of which must match. */
   readonly selector: readonly string[];
-  /** The namespaces to watch, or empty for the whole cluster. */
-  readonly namespaces: readonly string[];
 }
 
 export interface PodWatch extends Omit<Watch<Pod>, 'objects'> {
@@ -47,10 +45,7 @@ export async function listPodsAt(
   namespaces: readonly string[],
 ): Promise<readonly Pod[]> {
   const query = { fieldSelector: `status.podIP=${address}`, resourceVersion: '0' };
-  const pods = await listAll(
-    api,
-    podPaths(namespaces).map((path) => ({ path, query, read: readPod })),
-  );
+  const pods = await listAll(api, podsIn(namespaces, query, readPod));
   return pods.filter(({ addresses }) => addresses.includes(address));
 }
 
@@ -64,12 +59,7 @@ export function listPodsNamed(
   name: string,
   signal: AbortSignal,
 ): Promise<readonly Pod[]> {
-  const query = { fieldSelector: `metadata.name=${name}` };
-  return listAll(
-    api,
-    podPaths([namespace]).map((path) => ({ path, query, read: readKeptPod })),
-    signal,
-  );
+  return listAll(api, podsIn([namespace], { fieldSelector: `metadata.name=${name}` }, readKeptPod), signal);
 }
 
 /** Lists all running pods for which `fits` returns true. Rejects with an ApiError. */
@@ -81,11 +71,11 @@ export function searchPods(
 ): Promise<readonly Pod[]> {
   const query = { fieldSelector: 'status.phase=Running' };
   const read = (object: unknown) => [readPod(object)].find((pod) => pod !== undefined && fits(pod));
-  return listAll(
-    api,
-    podPaths(namespaces).map((path) => ({ path, query, read })),
-    signal,
-  );
+  return listAll(api, podsIn(namespaces, query, read), signal);
+}
+
+export function podsIn<T>(namespaces: readonly string[], query: Query, read: Collection<T>['read']): Collection<T>[] {
+  return podPaths(namespaces).map((path) => ({ path, query, read }));
 }
 
 export function podPaths(namespaces: readonly string[]): readonly string[] {
@@ -93,11 +83,9 @@ export function podPaths(namespaces: readonly string[]): readonly string[] {
 }
 
 /**
- * Returns one collection (a set of objects to list and watch) for each combination of selector and namespace. Label
- * selectors cannot be combined with "or", and RBAC may grant access only to the listed namespaces.
+ * Returns one collection for each selector and namespace. Label selectors cannot be combined with "or", and RBAC may
+ * grant access only to the listed namespaces.
  */
 function podCollections(selector: readonly string[], namespaces: readonly string[]): readonly Collection<Pod>[] {
-  return [...new Set(selector)].flatMap((labelSelector) =>
-    podPaths(namespaces).map((path) => ({ path, query: { labelSelector }, read: readKeptPod })),
-  );
+  return [...new Set(selector)].flatMap((labelSelector) => podsIn(namespaces, { labelSelector }, readKeptPod));
 }

@@ -183,7 +183,6 @@ export function nodeNameOf({ node, unschedulable, name }: Pod): string {
   return node ?? unschedulable?.node ?? `the node of ${name}`;
 }
 
-/** Until a DaemonSet pod is scheduled, its node appears only in its node affinity. */
 function readUnschedulable(affinity: unknown, conditions: unknown): Pod['unschedulable'] {
   const refusal = listOf(conditions)
     .map(fieldsOf)

@@ -6,7 +6,7 @@ import type { Clock } from '../../base/process/clock.ts';
 import type { KubernetesApi } from './api.ts';
 import { namesWithCopies } from './copies.ts';
 import { type Pod, readPod } from './pod.ts';
-import { podPaths } from './pod-watch.ts';
+import { podsIn } from './pod-watch.ts';
 import { listAll } from './watch.ts';
 
 /** The minimum interval between two requests for one release, because anyone can make a fence reject traffic. */
@@ -55,8 +55,7 @@ export class ReleasePods {
     if (before !== undefined && nowMs - before.requestedMs < RELEASE_LIST_INTERVAL_MS) return before.pods;
     const list = { pods: before?.pods ?? [], requestedMs: nowMs };
     this.#lists.set(key, list);
-    const query = { labelSelector, resourceVersion: '0' };
-    const collections = podPaths([member.namespace]).map((path) => ({ path, query, read: readPod }));
+    const collections = podsIn([member.namespace], { labelSelector, resourceVersion: '0' }, readPod);
     // The pod watch already reports problems with the API server.
     void listAll(this.#api, collections)
       .catch(() => [])

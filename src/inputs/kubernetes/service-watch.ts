@@ -1,8 +1,8 @@
 /** Watches Services that have a ClusterIP and a selector, because an app may join its ring through such a Service. */
 import { fieldsOf, listOf, textsOf } from './fields.ts';
-import { createNamespacedWatch, pathsIn } from './namespaced-watch.ts';
+import { createNamespacedWatch, type InNamespaces, pathsIn } from './namespaced-watch.ts';
 import { readAddress } from './pod.ts';
-import type { Collection, Watch, WatchOptions } from './watch.ts';
+import type { Collection, Watch } from './watch.ts';
 
 export interface Service {
   readonly uid: string;
@@ -21,12 +21,7 @@ export interface ServicePort {
   readonly target: number | string;
 }
 
-interface ServiceWatchOptions extends WatchOptions {
-  /** The namespaces to watch, or empty for the whole cluster. */
-  readonly namespaces: readonly string[];
-}
-
-export function createServiceWatch({ namespaces, ...options }: ServiceWatchOptions): Watch<Service> {
+export function createServiceWatch({ namespaces, ...options }: InNamespaces): Watch<Service> {
   const collectionsIn = (some: readonly string[]): readonly Collection<Service>[] =>
     pathsIn(some, '/api/v1', 'services').map((path) => ({ path, query: {}, read: readService }));
   return createNamespacedWatch(namespaces, collectionsIn, { ...options, mayBeLarge: true });

@@ -11,15 +11,10 @@ import { fieldsOf } from './fields.ts';
 
 const PAGE_OBJECTS = 200;
 
-/**
- * The maximum number of tracked objects, which limits memory use. It is far more than the largest gossip rings have.
- */
+/** Limits memory use. It is far more than the largest gossip rings have. */
 export const OBJECTS_MAX = 50_000;
 
-/**
- * How long a watch that exceeded OBJECTS_MAX waits before it lists again. Listing that many objects is expensive for
- * the API server.
- */
+/** The pause after OBJECTS_MAX was exceeded, because listing that many objects is expensive for the API server. */
 const TOO_MANY_PAUSE_MS = 600_000;
 
 export const BACKOFF_MAX_MS = 30_000;
@@ -101,7 +96,8 @@ export async function listAll<T extends { readonly uid: string }>(
   for (const collection of collections) {
     for await (const { items } of listPages(api, collection, signal)) found.push(...items);
   }
-  return withoutDuplicates(found);
+  // An object may be in several collections.
+  return [...new Map(found.map((object) => [object.uid, object])).values()];
 }
 
 /** All objects of a collection, page by page. `firstPage` is added to the first request's query. */
@@ -350,9 +346,4 @@ export function createWatch<T extends { readonly uid: string }>(
     lastAnswerMs: () => Math.min(...watches.map((watch) => watch.lastAnswerMs())),
     problem: () => problem,
   };
-}
-
-/** Removes duplicates, which occur when an object is in several collections. */
-function withoutDuplicates<T extends { readonly uid: string }>(objects: readonly T[]): readonly T[] {
-  return [...new Map(objects.map((object) => [object.uid, object])).values()];
 }

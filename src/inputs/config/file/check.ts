@@ -11,19 +11,13 @@ import { valueAt } from './fields.ts';
 import { respell } from './spelling.ts';
 import { unknownKeyAdvice } from './unknown-keys.ts';
 
-/**
- * How many times rejected values are converted to the schema's notation and validated again. The first round may turn a
- * value into a list, so a second round converts that list's entries.
- */
+/** The first round may turn a value into a list, so a second round converts that list's entries. */
 const RESPELL_ROUNDS = 2;
 
 /** Only the first ADVISED_MAX problems get advice on how to fix them. That covers every problem that is displayed. */
 const ADVISED_MAX = 200;
 
-/**
- * Validates `values`. If a value uses a notation from Go, Helm or an env file, converts it in place to the schema's
- * notation. `written` holds the values before variable expansion.
- */
+/** Converts rejected notations in place. `written` holds the values before variable expansion. */
 export function checkValues(values: unknown, written: unknown): ConfigFile | Problem[] {
   for (let round = 0; ; round++) {
     const { data, error } = configSchema.safeParse(values, { reportInput: true });
@@ -33,10 +27,7 @@ export function checkValues(values: unknown, written: unknown): ConfigFile | Pro
   }
 }
 
-/**
- * Rewrites each rejected value, in place, in the form that the schema expects (spelling.ts). Returns whether any value
- * changed.
- */
+/** Returns whether any value changed. */
 function respellAll(values: unknown, written: unknown, issues: readonly z.core.$ZodIssue[]): boolean {
   let changed = false;
   for (const path of issues.map(pathOf)) {

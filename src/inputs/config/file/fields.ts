@@ -13,10 +13,7 @@ export interface Field {
   readonly properties?: Readonly<Record<string, Field>>;
 }
 
-/**
- * The JSON Schema of the whole configuration file. The schema is built on first use, because it is not needed to load a
- * file that is valid as written.
- */
+/** Built on first use, because a file that is valid as written does not need it. */
 let root: Field | undefined;
 
 export function fieldAt(path: Path): Field {

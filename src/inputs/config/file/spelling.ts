@@ -16,10 +16,7 @@ const TEXT_MAX_CHARACTERS = 4_096;
  */
 const NEVER_IMPLIED: readonly unknown[] = ['admit', 'pods', 'gateway', 'encryption'];
 
-/**
- * Returns `value` in the schema's notation, or undefined if it is ambiguous. `written` is the value before variable
- * expansion.
- */
+/** Returns `value` in the schema's notation, or undefined if it is ambiguous. `written` is the unexpanded value. */
 export function respell(value: unknown, written: unknown, path: Path): unknown {
   const field = fieldAt(path);
   const key = path.at(-1);
@@ -44,10 +41,7 @@ function unquote(text: string): string {
   return text.trim().replace(/^["'\u2018\u2019\u201c\u201d\u201e](.*)["'\u2018\u2019\u201c\u201d]$/, '$1');
 }
 
-/**
- * Detects a value such as `${POD_IP}:7946` when the variable is empty. The value expands to `:7946`, which must not be
- * read as "all addresses".
- */
+/** With an empty variable, `${POD_IP}:7946` expands to `:7946`, which must not be read as "all addresses". */
 export function hasEmptyHost(text: string, written: unknown): boolean {
   return text.startsWith(':') && /^\$\{\w+\}:/.test(String(written));
 }
@@ -84,10 +78,7 @@ function asBoolean(text: string): boolean | undefined {
   return /^(false|no|off|0)$/i.test(text) ? false : undefined;
 }
 
-/**
- * Converts text to an integer. Besides plain digits, it accepts Helm's notation for large numbers (`3.3554432e+07`) and
- * Kubernetes sizes such as `32Mi`.
- */
+/** Also accepts Helm's notation for large numbers (`3.3554432e+07`), and Kubernetes sizes such as `32Mi`. */
 function asInteger(text: string, isSize: boolean): number | undefined {
   if (/^(\d{1,15}|\d{1,3}(_\d{3}){1,4}|\d(\.\d+)?e\+?\d\d?)$/.test(text)) return Number(text.replaceAll('_', ''));
   const [, amount, unit] = /^(\d{1,9}(?:\.\d\d?)?) ?([KMG])iB?$/.exec(text) ?? [];

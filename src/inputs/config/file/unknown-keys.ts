@@ -10,10 +10,7 @@ import { NOT_UTF8 } from './syntax-errors.ts';
 /** Only this many characters of a key are compared. */
 const KEY_MAX_CHARACTERS = 64;
 
-/**
- * Maps other names for a setting, as used by memberlist, dskit or users, to Ringfence's name. The map's keys are
- * normalised by `simplify`.
- */
+/** Names that memberlist, dskit or users have for a setting, normalised by `simplify`. */
 const OTHER_NAMES: ReadonlyMap<string, string> = new Map([
   ['label', 'cluster'],
   ['bind', 'listen'],

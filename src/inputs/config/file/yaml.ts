@@ -4,10 +4,7 @@ import type { Path } from '../problem.ts';
 import { configSchema, EXTENSION_KEY } from '../schema.ts';
 import { explainSyntaxError, firstLine, type SyntaxProblem } from './syntax-errors.ts';
 
-/**
- * The maximum number of YAML aliases in a file. It is high enough for every fence to use an alias. Without a limit,
- * nested aliases could expand exponentially.
- */
+/** High enough for every fence to use an alias. Without a limit, nested aliases could expand exponentially. */
 const ALIASES_MAX = 256;
 
 export interface YamlFile {
@@ -67,10 +64,7 @@ function parse(text: string, written: string): YamlFile | SyntaxProblem {
 /** Matches strings such as `${PORT}` and `[::]:7946`. Unless they are quoted, YAML parses their brackets as syntax. */
 const BRACKETED_TEXT = /\$\{(?:[^{}\n]|\{[^{}\n]*\}){1,256}\}|\[(?:[\da-f:.]{2,45}|\$\{\w+\})\](?=:[\d$])/gi;
 const BRACKETS = '{}[],';
-/**
- * Placeholders that replace the characters of BRACKETS while the parser runs. Unicode reserves these code points for
- * internal use.
- */
+/** These replace BRACKETS while the parser runs. Unicode reserves them for internal use. */
 const MASKS = '\ufdd0\ufdd1\ufdd2\ufdd3\ufdd4';
 
 function maskBrackets(text: string): string {

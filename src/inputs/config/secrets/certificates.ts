@@ -1,7 +1,4 @@
-/**
- * A fence's certificate, its key and the CA, reloaded when their files change. No log line or error from here contains
- * key material.
- */
+/** A fence's certificate, key and CA, reloaded when their files change. No message from here contains key material. */
 import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
 import type { Stage } from '../../../core/policy/stage.ts';
 import type { Fault, StreamSettings } from '../../../proxy/contract.ts';
@@ -12,10 +9,7 @@ import type { FenceConfig } from '../resolve.ts';
 import { loadFiles, sameContents } from './small-files.ts';
 import { type LastGoodFiles, openWatchedFiles, type WatchedFiles } from './watched-files.ts';
 
-/**
- * The size limit of a certificate file. A chain with a few intermediate certificates takes a few KiB, and a bundle of
- * all public roots about 250 KiB.
- */
+/** A chain with a few intermediate certificates takes a few KiB, and a bundle of all public roots about 250 KiB. */
 const CERT_FILE_MAX_BYTES = 1024 * 1024;
 
 /** The expiry warning starts this long before a certificate expires. */

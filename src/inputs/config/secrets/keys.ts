@@ -44,10 +44,7 @@ const NO_KEYS: GossipKeys = {
   stop: () => {},
 };
 
-/**
- * Reads the files once. Rejects with a FileError when one cannot be used. The first key of the first file is the
- * primary one.
- */
+/** Reads the files once, or rejects with a FileError. The first key of the first file is the primary one. */
 export async function openGossipKeys(
   files: readonly string[],
   onFault: (fault: Fault) => void,

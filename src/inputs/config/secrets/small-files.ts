@@ -75,21 +75,17 @@ export async function readSmallFile(file: string, maxBytes: number): Promise<Uin
 
 async function read(file: string, maxBytes: number): Promise<Uint8Array> {
   // Without O_NONBLOCK, opening a pipe would block until it has a writer.
-  const handle = await open(file, constants.O_RDONLY | constants.O_NONBLOCK);
-  try {
-    const status = await handle.stat();
-    if (status.isDirectory()) throw new Error('it is a directory');
-    if (!status.isFile()) throw new Error('it is not a regular file');
-    const bytes = new Uint8Array(maxBytes + 1);
-    let length = 0;
-    while (length < bytes.length) {
-      const { bytesRead } = await handle.read(bytes, length, bytes.length - length);
-      if (bytesRead === 0) break;
-      length += bytesRead;
-    }
-    if (length > maxBytes) throw new Error(`it has more than ${maxBytes} bytes`);
-    return bytes.slice(0, length);
-  } finally {
-    await handle.close();
+  await using handle = await open(file, constants.O_RDONLY | constants.O_NONBLOCK);
+  const status = await handle.stat();
+  if (status.isDirectory()) throw new Error('it is a directory');
+  if (!status.isFile()) throw new Error('it is not a regular file');
+  const bytes = new Uint8Array(maxBytes + 1);
+  let length = 0;
+  while (length < bytes.length) {
+    const { bytesRead } = await handle.read(bytes, length, bytes.length - length);
+    if (bytesRead === 0) break;
+    length += bytesRead;
   }
+  if (length > maxBytes) throw new Error(`it has more than ${maxBytes} bytes`);
+  return bytes.slice(0, length);
 }

@@ -1,14 +1,9 @@
-/**
- * Loads values from files and reloads them on change, so that keys and certificates can be rotated without a restart.
- */
+/** Reloads values when their files change, so that keys and certificates can be rotated without a restart. */
 
 import { type Clock, every, within } from '../../../base/process/clock.ts';
 import { changeTimesOf } from './small-files.ts';
 
-/**
- * The polling interval. A change to a file applies only after two consecutive reads return the same content, so it
- * takes up to two intervals.
- */
+/** A change applies only after two consecutive reads return the same content, so it takes up to two intervals. */
 const WATCH_INTERVAL_MS = 2_000;
 
 /** A read from a network file system may hang, and a connection waits for `checkIfModified`. */
@@ -22,26 +17,18 @@ const MODIFIED_WAIT_MS = 250;
 export type LastGoodFiles = Map<string, object>;
 
 interface WatchedFilesOptions<T> {
-  /**
-   * The paths of the files, which form part of the key in the `lastGood` cache. If the files are broken at startup, the
-   * cached value is used instead. Set both `files` and `lastGood` to use the cache.
-   */
+  /** With both `files` and `lastGood`, a cached value is used if the files are broken at startup. */
   readonly files?: readonly string[];
   readonly lastGood?: LastGoodFiles | undefined;
   /** The setting that specifies the files. It is reported in a FileError. */
   readonly setting: string;
-  /**
-   * Resolves with the value, or with a one-line error message that quotes none of the files' content. Never rejects.
-   */
+  /** Resolves with the value, or with a one-line error that quotes none of the files' content. Never rejects. */
   load(): Promise<T | string>;
   same(a: T, b: T): boolean;
   onChange(value: T): void;
   /** Describes a problem with a value that loaded successfully, such as an expired certificate. */
   fault(value: T): string | undefined;
-  /**
-   * Builds the text that `problem` returns if the files become invalid while an earlier value is still in use. `why` is
-   * the error message from `load`.
-   */
+  /** Turns an error from `load` into the text of `problem`, while an earlier value is still in use. */
   broken(why: string): string;
   /** Called when `problem` changes. */
   onProblem(why: string | undefined): void;
@@ -71,10 +58,7 @@ export class FileError extends Error {
   }
 }
 
-/**
- * Reads the files once. Rejects with a FileError if they cannot be used, because a fence must not start without its
- * keys or certificates.
- */
+/** Reads the files once. Rejects with a FileError, because a fence must not start without its keys or certificates. */
 export async function openWatchedFiles<T extends object>(options: WatchedFilesOptions<T>): Promise<WatchedFiles<T>> {
   const { lastGood } = options;
   const id = JSON.stringify([options.setting, options.files]);
