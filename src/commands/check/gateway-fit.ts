@@ -52,10 +52,7 @@ const NAMESPACE = 'ringfence';
 /** The image that the install command uses. The chart adds this tag to the repository. */
 export const TAGGED_IMAGE = `$IMAGE:${VERSION}`;
 
-/**
- * The phrases that tell the user how well a supported platform has been tested. In a message, the phrase comes after
- * the platform's name.
- */
+/** In a message, each phrase follows the name of a supported platform. */
 const CONFIDENCE: Readonly<Record<PlatformEvidence, string>> = {
   run: 'is covered by the tests',
   'run on a kernel with the same modules missing':

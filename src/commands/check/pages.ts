@@ -196,10 +196,7 @@ export function readDskitLabel(text: string): LabelSettings | undefined {
   }
 }
 
-/**
- * Reads the cluster label from an Alertmanager's pod manifest. The label is set by a command-line flag, and no status
- * page shows it.
- */
+/** Reads a pod manifest, because the label is set by a command-line flag, and no status page shows it. */
 export function readAlertmanagerLabel(text: string): LabelSettings | undefined {
   const words = listOf(fieldsOf(fieldsOf(parseJson(text))['spec'])['containers'])
     .map(fieldsOf)

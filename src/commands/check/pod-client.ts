@@ -35,9 +35,7 @@ export class UnreachableError extends ApiError {
 
 export interface PodSession {
   get(path: string, limits: PageLimits): Promise<Page>;
-  /**
-   * Describes the pod's HTTP server. The fields `route` and `isTls` are known once the app has responded to a request.
-   */
+  /** `route` and `isTls` are known once the app has responded to a request. */
   server(): PodServer;
 }
 

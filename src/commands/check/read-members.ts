@@ -37,10 +37,7 @@ export class MemberReader {
   readonly readings = new Map<string, Reading>();
   readonly #client: PodClient;
   readonly #onProgress: (read: number, total: number) => void;
-  /**
-   * Deduplicates member lists. All members of a healthy ring have the same list, and 500 copies of 500 members would
-   * use a lot of memory.
-   */
+  /** All members of a healthy ring share one list. 500 copies of 500 members would use a lot of memory. */
   readonly #lists = new Map<string, readonly ListedMember[]>();
 
   constructor(client: PodClient, onProgress: (read: number, total: number) => void) {
@@ -48,9 +45,7 @@ export class MemberReader {
     this.#onProgress = onProgress;
   }
 
-  /**
-   * Reads the pods of `rings`. `allRings` must include `rings`, and is used to find pods that gossip on several ports.
-   */
+  /** `allRings` must include `rings`, and is used to find pods that gossip on several ports. */
   readRings(
     rings: readonly CheckedRing[],
     allRings: readonly CheckedRing[],

@@ -140,9 +140,7 @@ export async function readPodPages(client: PodClient, peer: Peer, role: Role, de
   return first;
 }
 
-/**
- * Returns the apps to try, most likely first. A member found by a selector may have no labels that identify its app.
- */
+/** Most likely first. A member found by a selector may have no labels that identify its app. */
 function appsToTry({ pod, port }: Peer, role: Role): readonly [App, ...App[]] {
   const isAlertmanager = appNameIn(pod.labels) === 'alertmanager' || 'alertmanager' in pod.labels;
   if (role === 'sibling') return [isAlertmanager ? ALERTMANAGER : DSKIT];

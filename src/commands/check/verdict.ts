@@ -187,10 +187,7 @@ function isCovered(reported: CheckFinding, found: readonly CheckFinding[]): bool
   return found.some(({ code, kind }) => code === reported.code || (kind === reported.kind && kind !== 'unknown'));
 }
 
-/**
- * Checks dskit's hash rings and partition rings. `known` holds the findings that the check has already made about the
- * ring's members.
- */
+/** `known` holds the findings that the check has already made about the ring's members. */
 function judgeStore(
   ring: CheckedRing,
   cluster: CheckedCluster,

@@ -39,10 +39,7 @@ export interface CheckFlags extends Target {
 /** `deploy/chart` is next to `dist`, both in a checkout and in the installed package. */
 const CHART = new URL(import.meta.url.endsWith('.ts') ? '../../../deploy/chart' : '../deploy/chart', import.meta.url);
 
-/**
- * The text, colour and exit code of each verdict. The worst ring determines the exit code. Exit code 1 means that the
- * check itself failed.
- */
+/** The worst ring determines the exit code. Exit code 1 means that the check itself failed. */
 const OUTCOMES: Readonly<Record<CheckVerdict, { readonly words: string; readonly tone: Tone; readonly exit: number }>> =
   {
     cut_off: { words: 'CUT OFF', tone: 'bad', exit: 2 },
@@ -67,9 +64,7 @@ const FIT_SENTENCES: Readonly<Record<GatewayFit['fit'], string>> = {
   unknown: 'It is not known whether gateways could run on this cluster.',
 };
 
-/**
- * The interval between progress updates. They are redrawn in place on a terminal, and appended as new lines otherwise.
- */
+/** Progress is redrawn in place on a terminal, and appended as new lines otherwise. */
 const PROGRESS_MS = { redrawn: 200, appended: 5_000 } as const;
 
 /**

@@ -33,10 +33,7 @@ class ExchangeError extends Error {
 
 const NO_BYTES = new Uint8Array(0);
 
-/**
- * Serves an accepted connection. Never rejects: like memberlist, it responds to an unreadable request with an error
- * message.
- */
+/** Never rejects: like memberlist, it responds to an unreadable request with an error message. */
 export async function serveStream(socket: Socket, { table, streamTimeoutMs }: ExchangeHost): Promise<void> {
   try {
     const request = await readMessage(socket, streamTimeoutMs, ['ping', 'user']);
@@ -55,10 +52,7 @@ export async function serveStream(socket: Socket, { table, streamTimeoutMs }: Ex
   socket.setTimeout(streamTimeoutMs, () => socket.destroy());
 }
 
-/**
- * Exchanges member tables with the member at `to`, and resolves with the number of states received. Rejects with an
- * ExchangeError.
- */
+/** Resolves with the number of states received. Rejects with an ExchangeError. */
 export async function exchangeTables(to: Endpoint, join: boolean, host: ExchangeHost): Promise<number> {
   const { table, streamTimeoutMs } = host;
   const request = encodePushPull({ join, nodes: table.states(), userState: NO_BYTES });

@@ -97,18 +97,12 @@ export class EmbeddedMember implements ExchangeHost {
     return this.table.all();
   }
 
-  /**
-   * Exchanges member tables with the member at `to`. Resolves with the number of members in the received table. Rejects
-   * with an ExchangeError.
-   */
+  /** Resolves with the number of members in the received table. Rejects with an ExchangeError. */
   join(to: Endpoint): Promise<number> {
     return exchangeTables(to, true, this);
   }
 
-  /**
-   * Announces that this member is leaving, and then stops. Waits at most `timeoutMs` for the announcement to be
-   * gossiped.
-   */
+  /** Waits at most `timeoutMs` for the announcement to be gossiped, and then stops. */
   async leave(timeoutMs: number): Promise<void> {
     await within(SYSTEM_CLOCK, timeoutMs, this.table.leave());
     await this.stop();

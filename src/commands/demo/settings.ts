@@ -60,16 +60,10 @@ export const STREAM_MAX_BYTES = 4 * 1024 * 1024;
 /** The maximum number of concurrent streams (net.go `maxPushPullRequests`). */
 export const STREAMS_MAX = 128;
 
-/**
- * The maximum number of pings that await an ack, including indirect pings for others. Each waits for at most one probe
- * interval.
- */
+/** Includes indirect pings for others. Each waits for at most one probe interval. */
 export const PENDING_ACKS_MAX = 512;
 
-/**
- * The maximum length of a member name. A gossip message with a name of this length and the largest metadata still fits
- * in one packet.
- */
+/** A gossip message with a name of this length and the largest metadata still fits in one packet. */
 export const DEMO_NAME_MAX_CHARS = 255;
 
 /** Encodes an address for gossip: 4 bytes for IPv4, or 16 for IPv6. */

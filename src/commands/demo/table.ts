@@ -198,10 +198,7 @@ export class MemberTable {
     }));
   }
 
-  /**
-   * Leaves the ring. Resolves once the leave message has been gossiped often enough, or immediately if no other member
-   * is alive.
-   */
+  /** Resolves once the leave message has been gossiped often enough, or immediately if no other member is alive. */
   leave(): Promise<void> {
     this.#leaving = true;
     const { name: Node, incarnation: Incarnation } = this.#self;

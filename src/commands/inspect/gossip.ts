@@ -190,10 +190,7 @@ export class CapturedRings {
     );
   }
 
-  /**
-   * The total number of entries that the rings' tables evicted or could not store, such as members, KV keys and hash
-   * ring instances.
-   */
+  /** Counts the members, KV keys and hash ring instances that the rings' tables evicted or could not store. */
   evictions(): number {
     const counts = [...this.#rings.values()].flatMap(({ ring }) => Object.values(ring.evictions()));
     return counts.reduce((sum, count) => sum + count, 0);

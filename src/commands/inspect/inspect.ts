@@ -193,9 +193,7 @@ class Output {
     else this.#lines.push(JSON.stringify({ ...report, ...listed }, null, 2));
   }
 
-  /**
-   * Writes the buffered lines, and resolves once they are written. Resolves with false if standard output is closed.
-   */
+  /** Resolves once the lines are written, or with false if standard output is closed. */
   async flush(): Promise<boolean> {
     if (this.#lines.length === 0 || this.#isClosed) return !this.#isClosed;
     const text = this.#lines.map((line) => `${line}\n`).join('');

@@ -62,10 +62,7 @@ export function readPacket(
   return { label, malformed: undefined, encrypted, exploit, messages, failures };
 }
 
-/**
- * The decryption failures that indicate a harmful packet. The key is correct, but the plaintext would crash the member
- * that decrypts it.
- */
+/** With these failures the key is correct, but the plaintext would crash the member that decrypts it. */
 export const HARMFUL_PLAINTEXT: ReadonlySet<string> = new Set(['padding', 'plaintext_empty']);
 
 /**

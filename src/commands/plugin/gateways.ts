@@ -32,10 +32,7 @@ export class Gateways {
     throw pluginError(`no gateway responds. See ${listCommand(this.#cluster, first.pod)} (${describeFailure(first)})`);
   }
 
-  /**
-   * Returns a gateway that has a fence in the chosen ring. The gateway passed as `first` is preferred. Rejects with a
-   * CliError.
-   */
+  /** Returns a gateway that has a fence in the chosen ring, preferably `first`. Rejects with a CliError. */
   async findWith(choice: Choice, first: RespondingGateway): Promise<RespondingGateway> {
     const hasChoice = (overview: Overview) => chosenRings(overview, choice).length > 0;
     if ((choice.ring ?? choice.fence) === undefined || hasChoice(first.overview)) return first;

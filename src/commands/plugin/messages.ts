@@ -19,10 +19,7 @@ export function withAdvice(error: unknown, advice: string | undefined): unknown 
   return new CliError(error.exitCode, [...error.lines, oneLine(advice)]);
 }
 
-/**
- * Returns the error for a missing RBAC permission. `permission` names a verb and a resource, such as `create on
- * pods/exec`.
- */
+/** `permission` names a verb and a resource, such as `create on pods/exec`. */
 export function forbidden(permission: string, namespace: string): CliError {
   return pluginError(
     `you lack the RBAC permission ${permission} in namespace ${namespace}. Ask for the Role in docs/reference/kubectl-plugin.md`,

@@ -27,9 +27,7 @@ export const printPageScript = (path: string): string => `
   http.get('${DEFAULT_ADMIN}${path}', { signal }, (response) => response.pipe(process.stdout))
     .on('error', (error) => { console.error(error.message); process.exit(1); });`;
 
-/**
- * Probes a gateway with `kubectl exec`. This needs the RBAC permission for `pods/exec`, but not for `pods/portforward`.
- */
+/** Needs the RBAC permission for `pods/exec`, but not for `pods/portforward`. */
 export function execProbe(cluster: Cluster): Probe {
   return async (pod: Pod, deadline: AbortSignal) => {
     try {
@@ -42,10 +40,7 @@ export function execProbe(cluster: Cluster): Probe {
   };
 }
 
-/**
- * Probes a gateway through a port-forward. This needs the RBAC permission for `pods/portforward`, but not for
- * `pods/exec`.
- */
+/** Needs the RBAC permission for `pods/portforward`, but not for `pods/exec`. */
 export function portForwardProbe(cluster: Cluster): Probe {
   const forwarder = kubectlForwarder(cluster, SYSTEM_CLOCK);
   return async (pod: Pod, deadline: AbortSignal) => {

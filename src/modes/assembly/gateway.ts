@@ -45,10 +45,7 @@ import { logSink, openConfiguredStateFile, processState } from '../run/process.t
 import { createReadyChecks } from '../run/ready-checks.ts';
 import type { GatewayNode } from './gateway-node.ts';
 
-/**
- * The interval between readiness checks of the fences' data paths. Each check sends a datagram through the nftables
- * rules of every pod.
- */
+/** Each readiness check sends a datagram through the nftables rules of every pod. */
 const READY_INTERVAL_MS = 10_000;
 
 const NOT_INSTALLED = 'this gateway was not installed by the Helm chart';

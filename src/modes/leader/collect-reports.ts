@@ -27,10 +27,7 @@ import {
 const QUERY_TIMEOUT_MS = 3_000;
 /** The size limit of a report, which needs about 300 bytes per fence. */
 const REPORT_MAX_BYTES = 4 * 1024 * 1024;
-/**
- * The number of nodes that are queried concurrently. If 50 of 500 nodes hang, querying all nodes takes twice
- * QUERY_TIMEOUT_MS.
- */
+/** If 50 of 500 nodes hang, querying all nodes takes twice QUERY_TIMEOUT_MS. */
 const QUERY_CONCURRENCY = 32;
 /**
  * A node counts as unresponsive once it has not responded for this long. A gateway that misses a single request may

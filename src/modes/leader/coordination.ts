@@ -80,9 +80,7 @@ export class Coordination implements GossipRingView {
   readonly #offStatuses: OffStatusWriter;
   /** The last known UID of the Lease, which an uninstall deletes. */
   #lastLeaseUid: string | undefined;
-  /**
-   * Caches the parsed status of each GossipRing, so that it is not parsed again whenever another GossipRing changes.
-   */
+  /** A cache, so that a status is not parsed again whenever another GossipRing changes. */
   readonly #parsedStatuses = new WeakMap<RingObject, RingStatus | undefined>();
   /** The status of each GossipRing that a ring currently uses, keyed by GossipRing name. */
   #statuses: ReadonlyMap<string, RingStatus> = new Map();
@@ -217,10 +215,7 @@ export class Coordination implements GossipRingView {
     return problem === undefined ? this.#election.leader() : { why: problem };
   }
 
-  /**
-   * Returns the status only if this installation wrote it. A status left by an earlier installation must not change any
-   * fence's stage.
-   */
+  /** A status left by an earlier installation must not change any fence's stage. */
   #ifOwnInstallation(status: RingStatus | undefined): RingStatus | undefined {
     return status?.installation === this.#election.uid() ? status : undefined;
   }

@@ -48,10 +48,7 @@ export async function maintainHostRules(
 }
 
 export interface MaintainRulesOptions {
-  /**
-   * The data path of one fence in transparent mode. It does not matter which one, because all such fences share one
-   * nftables table.
-   */
+  /** Any fence in transparent mode will do, because all of them share one nftables table. */
   readonly path: Pick<DataPath, 'hasHold' | 'notReady'>;
   hasRoutingChanged(): boolean;
   install(): Promise<InterceptResult>;

@@ -21,10 +21,7 @@ const BASE_DESCRIPTORS = 64;
 /** A stream needs two sockets: one to the client and one to the server. */
 const PER_STREAM = 2;
 
-/**
- * Returns how many open files `fences` need when they reach their configured limits. In listen mode, every UDP session
- * also needs a socket.
- */
+/** The fences need this many files at their configured limits. In listen mode, each UDP session needs a socket. */
 export function openFilesNeeded(fences: readonly Pick<FenceConfig, 'mode' | 'streams'>[]): number {
   return fences.reduce((sum, { mode, streams: { limits } }) => {
     // limits.streams applies to each direction separately, and a fence in listen mode has only inbound streams.

@@ -146,10 +146,7 @@ export function openConfiguredStateFile({ stateFile }: Config, log: Log, clock: 
   });
 }
 
-/**
- * Returns a sink that logs what the fences report. `ringOf` maps a fence to its ring, so that a finding is logged only
- * once per ring.
- */
+/** `ringOf` maps a fence to its ring, so that a finding is logged only once per ring. */
 export function logSink(log: Log, clock: Clock, ringOf?: (fence: string) => string): FenceSink {
   return {
     findings: createMergeLog(log, ringOf).logChanges,

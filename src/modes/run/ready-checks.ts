@@ -161,10 +161,7 @@ class PathCheck {
   }
 }
 
-/**
- * A condition that is checked repeatedly. Once it is true, it becomes false only after FAILURES_MAX consecutive
- * failures.
- */
+/** Once this condition is true, it becomes false only after FAILURES_MAX consecutive failures. */
 class DebouncedCondition {
   /** The reasons why the check fails. Empty while the check counts as passing, and undefined before the first check. */
   reasons: readonly string[] | undefined;

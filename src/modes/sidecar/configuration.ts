@@ -194,10 +194,7 @@ function valuesOfExtraRing({ values }: InjectionTarget): AnnotationValues {
   return withoutFixedStage(byPods === undefined ? shared : { ...shared, 'admit-pods': byPods !== false });
 }
 
-/**
- * Returns the pod's endpoint with the address in brackets, a form that the configuration accepts for both IPv4 and
- * IPv6.
- */
+/** The configuration accepts an address in brackets for both IPv4 and IPv6. */
 function podEndpoint(port: number | undefined): string {
   return `[\${POD_IP}]:${port}`;
 }

@@ -123,10 +123,7 @@ function securityContext(uid: number, add: readonly string[]): ManifestFields {
   };
 }
 
-/**
- * Returns the container's environment. Every variable uses `valueFrom`, because Kubernetes would expand `$(NAME)` in a
- * literal value.
- */
+/** Every variable uses `valueFrom`, because Kubernetes would expand `$(NAME)` in a literal value. */
 function environmentOf(target: InjectionTarget): ManifestFields[] {
   const { 'config-map': configMap, 'token-secret': secret } = target.values;
   const field = (name: string, fieldPath: string) => ({ name, valueFrom: { fieldRef: { fieldPath } } });

@@ -47,10 +47,7 @@ export function annotationOf(pod: unknown, key: string): unknown {
   return valueAt(pod, [...FIELDS.annotations, key]);
 }
 
-/**
- * Reads the record of an earlier injection. A corrupt record is ignored, because the sidecar's parts can still be found
- * by name.
- */
+/** A corrupt record of an earlier injection is ignored, because the sidecar's parts can still be found by name. */
 export function recordOf(pod: unknown): InjectionRecord {
   return recordSchema.safeParse(parseJson(textOf(annotationOf(pod, RECORD_ANNOTATION)))).data ?? {};
 }

@@ -292,10 +292,7 @@ export function appUids({ spec, containers }: InjectionTarget): readonly unknown
   return [spec, ...containers].map((one) => valueAt(one, ['securityContext', 'runAsUser']));
 }
 
-/**
- * Returns the fence's user ID. The nftables rules do not redirect traffic from the fence's user, so the app must run as
- * a different user.
- */
+/** The nftables rules do not redirect traffic from the fence's user, so the app must run as a different user. */
 export function uidOf(target: InjectionTarget): number {
   let uid = target.values.uid ?? 7946;
   if (target.values.uid !== undefined || target.values['config-map'] !== undefined) return uid;

@@ -104,9 +104,7 @@ function recheckInjected(pod: NewPod, namespace: Namespace, policy: Policy): Rev
   return why === undefined ? { outcome: 'present' } : denyOrSkipIneligible(pod, namespace, why, policy);
 }
 
-/**
- * Denies the pod, or admits it without a sidecar. If the pod would be cut off without a sidecar, the message says so.
- */
+/** If the pod would be cut off without a sidecar, the message says so. */
 function denyOrSkipIneligible(pod: NewPod, namespace: Namespace, why: string, policy: Policy): ReviewDecision {
   const target = readTarget(pod.object, injectionContextOf(namespace));
   // Never deny a pod of an app that Ringfence recognises by itself. Otherwise an upgrade that teaches the webhook to

@@ -56,9 +56,7 @@ export interface ReviewDecision {
   readonly warnings?: readonly string[];
 }
 
-/**
- * Parses a review, or returns an error message. The message never quotes the body, because a pod may contain secrets.
- */
+/** An error message never quotes the body, because a pod may contain secrets. */
 export function readReview(body: string): Review | string {
   const value = parseJson(body);
   if (value === undefined) return 'the body is not JSON';

@@ -26,10 +26,7 @@ export const BODIES_MAX_BYTES = 16 * 1024 * 1024;
  * up to 500 pods at once.
  */
 export const WEBHOOK_CONNECTIONS_MAX = 1_024;
-/**
- * The timeout for a TLS handshake, and for receiving a request. After this long, the API server has stopped waiting
- * anyway.
- */
+/** Also limits a TLS handshake. After this long, the API server has stopped waiting anyway. */
 const REQUEST_TIMEOUT_MS = 10_000;
 /**
  * How long an idle connection stays open. If the webhook closed a connection just as the API server sent a review on

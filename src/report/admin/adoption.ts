@@ -232,10 +232,7 @@ function aliveFirst(a: Evidence, b: Evidence): number {
   return rank(a) - rank(b) || (who(a) < who(b) ? -1 : 1);
 }
 
-/**
- * Formats one member's row. `belonging` says whether the member is ours, and is undefined if gossip has no member at
- * the address.
- */
+/** `belonging` is undefined if gossip has no member at the address. */
 function showMember(row: Evidence, belonging: Belonging | undefined, clock: Clock): AdoptionMember {
   const { probe, fence, unlabelled } = row;
   const { name, address, port, state, listed, admitted, ambiguous, ownMs } = row;

@@ -4,9 +4,7 @@ import type { EncryptionStatus } from '../../control/api/status.ts';
 import type { FenceState } from '../../control/fence/state.ts';
 import { apartText } from '../../core/gossip/seals.ts';
 
-/**
- * The status lists peers that cannot exchange encrypted gossip with the app. This is the maximum length of that list.
- */
+/** The maximum number of listed peers that cannot exchange encrypted gossip with the app. */
 const ROWS_MAX = 20;
 
 /**

@@ -14,9 +14,7 @@ import { createWatch, type Watch } from '../../inputs/kubernetes/watch.ts';
 
 /** How long a token stays valid after it was replaced. */
 export const FORMER_TOKEN_LIFE_MS = 600_000;
-/**
- * The maximum number of previous tokens that stay valid. A client may have to try each of them in a separate request.
- */
+/** A client may have to try each of the previous tokens in a separate request. */
 export const FORMER_TOKENS_MAX = 8;
 /** The maximum length of a token, which must fit in an HTTP header. */
 const TOKEN_MAX_CHARACTERS = 4_096;

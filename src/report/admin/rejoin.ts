@@ -37,10 +37,7 @@ export async function rejoinRing(view: ProcessState, request: AdminRequest): Pro
   });
 }
 
-/**
- * Scores how suitable a fence is to run the rejoin. The best fence has a running app and is in the largest part of the
- * split ring.
- */
+/** The best fence for a rejoin has a running app, and is in the largest part of the split ring. */
 function fitnessOf({ path, inspection, context }: FenceState): number {
   return path.appUp() === false ? -1 : (inspection.gossip?.memberCounts(context.now()).alive ?? 0);
 }

@@ -172,10 +172,7 @@ function ready(view: ProcessState): Promise<AdminResponse> {
   return probe(view, 'ready', view.notReady);
 }
 
-/**
- * Handles `/startupz`, which does not check the app. The app starts only after this probe passes, so checking the app
- * would deadlock.
- */
+/** The app starts only after `/startupz` passes, so checking the app would deadlock. */
 function forwarding(view: ProcessState): Promise<AdminResponse> {
   return probe(view, 'forwarding', view.notForwarding ?? view.notReady);
 }

@@ -96,19 +96,13 @@ export function createAdminServer(view: ProcessState, options: AdminOptions, clo
   return server;
 }
 
-/**
- * Returns the address that the server listens on. If the configured port was 0, the result has the port that the system
- * chose.
- */
+/** If the configured port was 0, the result has the port that the system chose. */
 function boundAddress(server: Server, { address }: AdminOptions): Endpoint {
   const bound = server.address();
   return { address: address.address, port: bound !== null && typeof bound === 'object' ? bound.port : address.port };
 }
 
-/**
- * Starts listening. On failure, rejects with an AdminStartError whose message begins with `name`, such as "the admin
- * API".
- */
+/** Rejects with an AdminStartError whose message begins with `name`, such as "the admin API". */
 export async function listen(
   server: Server,
   name: string,

@@ -74,10 +74,7 @@ export function oneOfEachCode<One extends ReportedFinding>(findings: readonly On
   return groups(findings, ({ code }) => code).map(([first]) => first);
 }
 
-/**
- * Whether the finding belongs in the metrics and in the GossipRing. Every finding does, except for notes that give no
- * verdict on the ring.
- */
+/** Whether the finding belongs in the metrics and in the GossipRing. */
 export function isNotable(finding: ReportedFinding): boolean {
   return finding.level !== 'note' || rowOf(finding).verdict !== undefined;
 }

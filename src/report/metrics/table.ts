@@ -69,10 +69,7 @@ const ONE_WATCH = {
  */
 const CHANGING_ORIGINS = ['config', 'peers', 'default', 'api', 'auto'] as const satisfies readonly StageOrigin[];
 
-/**
- * The maximum number of foreign labels that a sidecar exports. It is low because an attacker can invent any number of
- * labels.
- */
+/** A sidecar exports only a few foreign labels, because an attacker can invent any number of them. */
 export const FOREIGN_LABEL_SERIES_MAX = 20;
 
 export const METRICS: readonly Metric[] = [

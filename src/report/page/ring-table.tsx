@@ -40,9 +40,7 @@ const NEXT_ACTION: Column = {
 interface RingTableProps {
   readonly rings: readonly RingOverview[];
   readonly shown: RingOverview | undefined;
-  /**
-   * Whether the demo is showing the user a command to run. If so, the table omits its column of suggested next actions.
-   */
+  /** While the demo shows a command to run, the table suggests no next actions. */
   readonly hasDemoCommand: boolean;
   onChoose(id: string): void;
 }

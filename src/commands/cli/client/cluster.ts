@@ -13,9 +13,7 @@ const NAME_WIDTH = 9;
 /** The maximum number of rings on other nodes whose signals a summary shows. */
 const REMOTE_RINGS_MAX = 3;
 
-/**
- * Returns all rings, or only `ring`. The list is empty if the gateways have no leader.
- */
+/** The list is empty if the gateways have no leader. */
 export function clusterRows(overview: Overview, ring?: string): readonly ClusterRow[] {
   return (overview.gateway?.cluster?.rings.rows ?? []).filter(({ id }) => ring === undefined || id === ring);
 }

@@ -163,9 +163,7 @@ export async function askOtherGateways(
   return { answered: [...answered.values()], missing: [...missing.sort(), ...notAsked] };
 }
 
-/**
- * Returns every fence with its gateway. Fences that know no members yet, because their app has not gossiped, come last.
- */
+/** Fences that know no members yet, because their app has not gossiped, come last. */
 export function fencesOf(gateways: readonly GatewayFences[]): readonly { gateway: GatewayFences; fence: BriefFence }[] {
   return gateways
     .flatMap((gateway) => gateway.fences.map((fence) => ({ gateway, fence })))

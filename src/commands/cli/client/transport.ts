@@ -10,9 +10,7 @@ import { DEFAULT_ADMIN } from '../../../report/admin/http.ts';
 /** The default timeout. It is short because the API responds from memory. */
 export const TIMEOUT_MS = 5_000;
 
-/**
- * The response size limit. It is large enough for the response from a gateway with 100 fences in a ring of 300 members.
- */
+/** Large enough for the response from a gateway with 100 fences in a ring of 300 members. */
 export const ANSWER_MAX_BYTES = 32 * 1024 * 1024;
 
 export interface AdminPath {

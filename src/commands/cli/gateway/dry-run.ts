@@ -147,10 +147,7 @@ function toJson({ rings, others }: Survey, unrecognised: readonly Pod[]): object
   };
 }
 
-/**
- * Returns the configured stage, or `auto` if the fence advances automatically. Returns null if the fence determines its
- * stage at startup.
- */
+/** Returns null if the fence determines its stage at startup. */
 function stageOf({ stage, auto, goal }: FenceConfig): string | null {
   return stage ?? (auto || goal !== undefined ? 'auto' : null);
 }

@@ -49,10 +49,7 @@ export async function changeNodeRules(directory: string, action: keyof typeof AC
   return failed.length === 0 ? EXIT.ok : EXIT.failure;
 }
 
-/**
- * Tells the gateway on this node to stop fencing its pods. Otherwise that gateway would reinstall the rules that this
- * command removes.
- */
+/** A gateway that is not retired would reinstall the rules that this command removes. */
 async function retireGateway(): Promise<void> {
   try {
     await callAdmin({ admin: DEFAULT_ADMIN, path: '/api/v1/retire', body: {}, timeoutMs: RETIRE_MS });

@@ -10,10 +10,7 @@ export interface SidecarFlags extends SidecarOptions {
 
 export const DEFAULT_IMAGE = `ringfence:${VERSION}`;
 
-/**
- * Adds the sidecar flags to `command`. `unfit` is the default for `--unfit`, which says what to do with a member that
- * cannot have a sidecar.
- */
+/** `unfit` is the default for `--unfit`. */
 export function addSidecarFlags(command: Command, unfit: SidecarFlags['unfit']): Command {
   return command
     .addOption(

@@ -130,10 +130,6 @@ async function openCertificates(
   return OwnCertificate.create({ identity: { registration, namespace, pod }, api, clock: SYSTEM_CLOCK, log });
 }
 
-/**
- * After the first signal, keeps serving requests for DRAIN_MS and then stops. A second signal stops the webhook
- * immediately.
- */
 async function untilSignalled(webhook: Webhook, signals: ProcessSignals, log: Log): Promise<number> {
   const signal = await signals.next();
   webhook.drain();

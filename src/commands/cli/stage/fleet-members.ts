@@ -9,10 +9,7 @@ import { adoptionPath, askAdoption, informedFirst, invalidAdoption, memberNameOf
 import { findRing, type GatewayAt, listGateways, reportedGateways } from '../client/other-gateways.ts';
 import type { AdminFlags } from '../client/overview.ts';
 
-/**
- * The timeout for asking the API server for the list of gateways. It is short, because that list only supplements the
- * one from the leader.
- */
+/** The API server's list of gateways has a short timeout, because it only supplements the leader's. */
 export const LIST_MS = 1_000;
 
 export interface FleetFlags extends AdminFlags {

@@ -112,10 +112,7 @@ function invalidResponse(): CliError {
 /** The timeout of a stage request. It is long because each fence of the ring first queries all the others. */
 const RING_TIME_MS = 30_000;
 
-/**
- * Returns the key that identifies the selected ring in a stage request. Rejects with a CliError unless the flags select
- * exactly one ring.
- */
+/** Rejects with a CliError unless the flags select exactly one ring. */
 async function ringKeyAt({ admin, token, ring, fence }: StageFlags): Promise<string> {
   const { fences } = await askBriefAdoption({ admin, token });
   if (!isComplete(fences)) throw invalidAdoption();

@@ -29,10 +29,7 @@ export function printReport(verdict: Verdict | undefined, parts: readonly (reado
   out.write(`${withReminder(text, verdict === undefined ? '' : headOf(verdict), out)}\n`);
 }
 
-/**
- * The maximum displayed length of a member's name, so that it fits on one line. A pod's name with dskit's suffix is
- * shorter.
- */
+/** A name of this length fits on one line. A pod's name with dskit's suffix is shorter. */
 export const NAME_SHOWN_MAX_CHARS = 78;
 
 /** Whether the output has already shown a ring's verdict. `said` is the overall verdict at the top of the output. */

@@ -33,9 +33,7 @@ const MEMBERS_MAX = 12;
 const MISSING_MAX = 3;
 const NAME_WIDTH = 8;
 
-/**
- * Resolves with the exit code. Rejects with a CliError if a request fails, or if `--fence` matches no fence.
- */
+/** Resolves with the exit code. Rejects with a CliError if a request fails, or if `--fence` matches no fence. */
 export async function printFleet(flags: StatusFlags): Promise<number> {
   const { admin, token, fence: only, ring } = flags;
   const brief = await askBriefAdoption({ admin, token });

@@ -7,9 +7,7 @@ import { handoverOf } from '../client/handover.ts';
 import { type Choice, chosenRings } from '../client/overview.ts';
 import { signalsOf } from '../client/signals.ts';
 
-/**
- * Prints the admin API's response as it was sent, except for the keys in `changes`. Adds the chosen rings' health.
- */
+/** Prints the admin API's response as it was sent, except for the keys in `changes`. Adds the chosen rings' health. */
 export function printJson(response: object, changes: object, overview: Overview, choice: Choice): void {
   const rings = [...chosenRings(overview, choice), ...remoteRings(overview, choice)].map((ring) => ({
     id: ring.id,

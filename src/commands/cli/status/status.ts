@@ -138,10 +138,6 @@ function fencesText({ ladder }: RingOverview, fences: readonly FenceStatus[]): T
   ];
 }
 
-/**
- * Ranks a fence for sorting. A fence that has detected a ring merge is the most urgent, followed by a fence that is not
- * ready.
- */
 function urgencyOf({ ring, ready }: FenceStatus): number {
   return (ring?.mergeAlarms.total ?? 0) > 0 ? 2 : Number(!ready);
 }
@@ -160,10 +156,7 @@ function pickFences(fences: readonly FenceStatus[], { fence, ring }: StatusFlags
   return ours;
 }
 
-/**
- * Returns each fence's next stage change, with all the obstacles that block it. /api/v1/status lists only the first
- * few.
- */
+/** Lists all obstacles, whereas /api/v1/status lists only the first few. */
 async function askNextSteps({ admin, token, fence }: StatusFlags): Promise<Map<string, AdoptionStep | undefined>> {
   // Only --verbose needs this response, so the summary does not build its schema.
   const { adoptionPath, askAdoption } = await import('../client/adoption.ts');

@@ -42,9 +42,7 @@ export const START: ViewPosition = { view: 'ring', ring: undefined, top: 0 };
 const VERDICT_ROWS_MAX = 3;
 const FIXED_ROWS_MAX = VERDICT_ROWS_MAX + 6;
 
-/**
- * Returns the position after a key press. `key` is the key's name in node:readline. `frameOf` clamps `top` afterwards.
- */
+/** `key` is the key's name in node:readline. `frameOf` clamps `top` afterwards. */
 export function afterKey(key: string, place: ViewPosition, overview: Overview, { rows }: Size): ViewPosition {
   const { rings } = overview;
   const ring = shownRing(overview, place)?.id;
@@ -84,9 +82,7 @@ export function frameOf(
   return { lines: [...head, ...lines, foot], place: { ...place, top } };
 }
 
-/**
- * Caches the last layout of an overview, because laying out 1,000 members takes longer than the key repeat interval.
- */
+/** A cache, because laying out 1,000 members takes longer than the key repeat interval. */
 const laidOut = new WeakMap<Overview, { readonly key: string; readonly lines: Text[] }>();
 
 function bodyLines(

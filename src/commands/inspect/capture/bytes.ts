@@ -70,10 +70,7 @@ export class ChunkQueue {
   }
 }
 
-/**
- * Converts a Buffer to a plain Uint8Array. Each view of a Buffer is also a Buffer, which is several times slower to
- * create.
- */
+/** Each view of a Buffer is also a Buffer, which is several times slower to create than a plain Uint8Array. */
 function plain(bytes: Uint8Array): Uint8Array {
   return new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length);
 }

@@ -87,10 +87,7 @@ export interface Dissector {
  */
 export const OTHER_PORTS_MAX = 1_024;
 
-/**
- * The maximum depth of nested tunnels. Traffic captured from a mirrored port on a cloud network with an overlay is
- * three tunnels deep.
- */
+/** Traffic captured from a mirrored port on a cloud network with an overlay is three tunnels deep. */
 export const TUNNEL_DEPTH_MAX = 4;
 
 export function createDissector({ isGossipPort, datagram, connection }: DissectOptions): Dissector {

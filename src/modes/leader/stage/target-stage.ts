@@ -1,6 +1,4 @@
-/**
- * Determines a ring's target stage and where it comes from. Pure. docs/operate/stages.md lists the sources.
- */
+/** Determines a ring's target stage and where it comes from. Pure. docs/operate/stages.md lists the sources. */
 import type { FleetStep } from '../../../control/adoption/manual-step.ts';
 import { stageAbove } from '../../../control/adoption/stage-guard.ts';
 import { highestOf, isBelow, lowestOf, type Stage } from '../../../core/policy/stage.ts';
@@ -35,10 +33,7 @@ export interface TargetStage {
   readonly raisedTo?: RingStatus['raisedTo'];
 }
 
-/**
- * Returns the ring's target stage. Undefined if no stage was configured or set manually, in which case the ring stays
- * where it is.
- */
+/** Undefined if no stage was configured or set manually, in which case the ring stays where it is. */
 export function targetStageOf(facts: TargetStageFacts): TargetStage | undefined {
   const { fences, heldAt } = facts;
   const configured = configuredStage(facts);

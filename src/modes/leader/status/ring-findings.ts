@@ -105,9 +105,7 @@ function unsupportedKernels(nodes: readonly NodeFacts[]): Finding[] {
   );
 }
 
-/**
- * Returns a finding if the reports do not cover the whole ring, or if no node has reported at all.
- */
+/** Returns a finding if the reports do not cover the whole ring, or if no node has reported at all. */
 function coverageFinding({ ring, nodes, hasOptedOut }: RingFacts): Finding | undefined {
   const isUnfenced = nodes.every(({ report }) => report === undefined);
   if (isUnfenced && hasOptedOut) return found('opted_out', { ring });

@@ -57,9 +57,7 @@ export function ringStatusOf(facts: RingFacts): {
   readonly settling: Settling | undefined;
   /** Whether some fences have yet to switch to the cluster labels that the status specifies. */
   readonly isRelabelling: boolean;
-  /**
-   * A digest that changes when the status's messages change in meaning. It ignores the counts and durations in them.
-   */
+  /** Changes when the status's messages change in meaning. It ignores the counts and durations in them. */
   readonly messageDigest: string;
 } {
   const { nowMs, nodes, before, rawSpec } = facts;

@@ -38,10 +38,7 @@ export function copyAliases({ text, document }: ManifestSource, paths: readonly 
   return splices;
 }
 
-/**
- * Renders a node in flow style. Plain scalars keep their spelling, because YAML parsers disagree on what `0644` or `on`
- * means.
- */
+/** Plain scalars keep their spelling, because YAML parsers disagree on what `0644` or `on` means. */
 function flowText(document: Document, node: unknown): string {
   const of = (one: unknown) => flowText(document, one);
   if (isAlias(node)) return of(node.resolve(document));

@@ -109,9 +109,7 @@ export interface List {
   readonly items: readonly unknown[];
 }
 
-/**
- * Parses a large List in parts. Undefined if the text is not a large List, or if a part cannot be parsed on its own.
- */
+/** Undefined if the text is not a large List, or if a part cannot be parsed on its own. */
 function readInParts(text: string): List | undefined {
   const list = splitList(text);
   try {

@@ -61,10 +61,7 @@ export function titleOf({ kind, namespace, name }: Pick<KubernetesObject, 'kind'
   return `${kind} ${namespace === undefined ? '' : `${namespace}/`}${name}`;
 }
 
-/**
- * Returns the kind and name of the object's controller, if it has one. A controller would revert any change to the
- * object.
- */
+/** Returns the kind and name of the controller, which would revert any change to the object. */
 export function controllerOf({ metadata }: KubernetesObject): string | undefined {
   const owner = listOf(metadata['ownerReferences']).find((one) => valueAt(one, ['controller']) === true);
   const { kind, name } = fieldsOf(owner);

@@ -228,9 +228,7 @@ function appClusterLabel(
   return `sets the cluster label ${label} in the app's own configuration. ${effect}: add ${settings.join(' ')}`;
 }
 
-/**
- * Returns the arguments of the workload's containers and the contents of its mounted ConfigMaps, joined by line breaks.
- */
+/** Returns the containers' arguments and the contents of the mounted ConfigMaps. */
 function appSettings({ object, target }: Workload, objects: readonly KubernetesObject[]): string {
   const mounted = listOf(target.spec['volumes']).map((one) => valueAt(one, ['configMap', 'name']));
   const files = objects

@@ -5,10 +5,7 @@ import { type Finding, rowOf, withFenceNames } from '../../findings/finding.ts';
 import { withFullStop } from '../../findings/words.ts';
 import type { RingOverview, ShownFinding, Verdict } from './model.ts';
 
-/**
- * The maximum number of findings shown per code. A gateway may have a hundred fences, and each may report a finding
- * with the same code.
- */
+/** A gateway may have a hundred fences, and each may report a finding with the same code. */
 const ALIKE_MAX = 10;
 
 export function showFinding(finding: Finding, isListed: boolean): ShownFinding {
@@ -16,10 +13,7 @@ export function showFinding(finding: Finding, isListed: boolean): ShownFinding {
   return { ...withFenceNames(finding), remedy, fences: finding.fences ?? [], isListed };
 }
 
-/**
- * Formats findings, which must already be ranked. `said` is the ring's verdict, the headline that is shown above the
- * findings.
- */
+/** `all` must already be ranked. `said` is the ring's verdict, which is shown above the findings. */
 export function aboutFindings(
   all: readonly Finding[],
   said?: Verdict,

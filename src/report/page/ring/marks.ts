@@ -24,10 +24,7 @@ export function markOf({ belongs, doubtful, unreachable, inTheWay }: MemberRow):
   return inTheWay === 'cut' ? MARKS.inTheWay : MARKS[belongs];
 }
 
-/**
- * Returns a unique key for a member. The name is not enough, because two clusters often have members with the same
- * name.
- */
+/** The name is not enough, because two clusters often have members with the same name. */
 export function memberKey({ name, address, port }: MemberRow): string {
   return `${name} ${address} ${port}`;
 }

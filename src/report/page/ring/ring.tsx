@@ -1,7 +1,4 @@
-/**
- * The full view of one ring. It shows, in this order, the signals, the members, the rejected traffic, and whether it is
- * safe to advance.
- */
+/** The full view of one ring. */
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import type { RingOverview } from '../../admin/overview/model.ts';
@@ -66,10 +63,7 @@ export function RingSection({ ring, takesToken, isLive, isTrafficInBanner, demoC
   );
 }
 
-/**
- * Shows each section's headline as a link to that section. On a phone, the user can then see all headlines without
- * scrolling.
- */
+/** Lets the user of a phone see the headlines of all sections without scrolling. */
 function Shortcuts({ ring }: { readonly ring: RingOverview }): VNode {
   const { merge, ladder, knocks } = ring;
   const remedy = merge?.remedy ?? ladder.repair;
@@ -107,10 +101,6 @@ function Facts({ ring: { facts, since } }: { readonly ring: RingOverview }): VNo
   );
 }
 
-/**
- * Lists the ring's findings. Those at level `warning` are always visible, and those at level `note` are in a collapsed
- * section.
- */
 function Notes({ ring: { findings = [] } }: { readonly ring: RingOverview }): VNode {
   const [warnings = [], standing = []] = ['warning', 'note'].map((wanted) =>
     findings.flatMap(({ level, isListed, text }) => (isListed && level === wanted ? text : [])),

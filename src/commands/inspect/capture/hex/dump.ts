@@ -43,10 +43,7 @@ export function parseRow(text: string, isInDump: boolean): Row | undefined {
   return isPlain ? undefined : { offset, hasColon: false, rest };
 }
 
-/**
- * The size of the widest group of hex digits. od pads its last group with zeros, so a dump can end with almost this
- * much padding.
- */
+/** od pads its last group of hex digits with zeros, so a dump can end with almost this much padding. */
 const GROUP_MAX_BYTES = 8;
 
 const OD_OFFSET_DIGITS = 7;

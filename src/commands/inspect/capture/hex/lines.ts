@@ -5,10 +5,7 @@ import type { ChunkQueue } from '../bytes.ts';
 import type { CaptureFailure } from '../format.ts';
 import { isPcap } from '../pcap.ts';
 
-/**
- * The maximum line length. It allows two digits and a separator per byte of the largest datagram, plus an offset and a
- * text column.
- */
+/** Allows two digits and a separator per byte of the largest datagram, plus an offset and a text column. */
 export const HEX_LINE_MAX_CHARS = 256 * 1024;
 
 export interface Position {
