@@ -4,8 +4,7 @@
  */
 import { groupBy } from '../../base/process/group-by.ts';
 import type { DigestedRoster, NodeResult } from './collect-reports.ts';
-import type { Roster } from './messages.ts';
-import { rosterFenceSchema } from './messages.ts';
+import type { Roster, RosterFence } from './messages.ts';
 import { digestOf } from './status/status.ts';
 
 /**
@@ -20,8 +19,7 @@ export function rostersOf(answers: ReadonlyMap<string, NodeResult>): ReadonlyMap
         ring,
         outsiders,
         gateway: { node, address: last?.address ?? '' },
-        // Parsing drops the fields that only the leader needs.
-        fences: isFresh ? fences.map((fence) => rosterFenceSchema.parse(fence)) : [],
+        fences: isFresh ? fences.map(rosterFenceOf) : [],
       })),
     );
   const byAddress = groupBy(
@@ -39,4 +37,23 @@ export function rostersOf(answers: ReadonlyMap<string, NodeResult>): ReadonlyMap
     rosters.set(ring, { roster, digest: digestOf(text), bytes: Buffer.byteLength(text) });
   }
   return rosters;
+}
+
+function rosterFenceOf(fence: RosterFence): RosterFence {
+  const { addresses, cluster, label, member, appLabel, refusedLabels, stage, starting, isAppAlone, isUnused } = fence;
+  const { podUid, podNamespace, podName } = fence;
+  return {
+    addresses,
+    ...(podUid !== undefined && { podUid, podNamespace, podName }),
+    cluster,
+    label,
+    member,
+    ...(fence.advertises !== undefined && { advertises: fence.advertises }),
+    appLabel,
+    ...(refusedLabels && { refusedLabels }),
+    stage,
+    starting,
+    ...(isAppAlone && { isAppAlone }),
+    ...(isUnused && { isUnused }),
+  };
 }

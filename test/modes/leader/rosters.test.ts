@@ -20,7 +20,7 @@ t.test('a roster has what peers need to know of each fence, in the same order in
   const roster = rostersOf(new Map([resultOf('b', details), resultOf('a', {})])).get('tempo')?.roster;
   const fenceOf = (node: string) => {
     const { addresses, label, member, stage, starting } = reportedFence(node);
-    return { addresses, label, member, stage, starting };
+    return { addresses, label, member, stage, starting, cluster: undefined, appLabel: undefined };
   };
   t.strictSame(roster?.fences, [fenceOf('a'), { ...fenceOf('b'), ...details }]);
 });
