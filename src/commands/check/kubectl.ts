@@ -5,7 +5,7 @@ import type { Readable } from 'node:stream';
 import { KubectlStderr } from './kubectl-stderr.ts';
 import { kubectlFlags, type Target } from './target.ts';
 
-/** It is long because a credential plugin may wait for the user to log in. */
+/** This timeout is long, because a credential plugin may wait for the user to log in. */
 export const KUBECTL_MAX_MS = 120_000;
 
 export interface Kubectl {

@@ -58,7 +58,7 @@ export interface FenceIdentity {
   isFenceDown(address: string): Promise<boolean>;
   /** Returns the members other than the app, each with its last sign of life. */
   otherMembers(): readonly MemberView[];
-  /** Whether the app's frames carry the ring's cluster label when they leave the fence. */
+  /** `own` if the app's frames carry the ring's cluster label when they leave the fence, and otherwise `none`. */
   labelMode(): LabelMode;
   /**
    * Probes whether the member at the address is ours. Either of two results proves it: the member responds to a ping

@@ -1,3 +1,4 @@
+/** Derives the allowlist's inputs that come from the member table. */
 import { createIdentity, type IdentityRules } from '../policy/admission.ts';
 import { tupleKey } from './gossip.ts';
 import type { Members } from './members.ts';

@@ -76,7 +76,7 @@ export interface FenceConfig {
   readonly ownStage?: Stage;
   /** Gateways only: the fence's initial stage if its ring is new. */
   readonly birthStage?: Stage | undefined;
-  /** The lowest possible stage. It is `accept` if the fence must add or strip the cluster label. */
+  /** The lowest possible stage: `accept` if the fence must add or strip the label, which `observe` never does. */
   readonly floor: 'observe' | 'accept';
   /** The highest stage that the fence can reach, and the reason for the limit. Undefined if all stages are possible. */
   readonly ceiling: { readonly stage: Stage; readonly why: string } | undefined;

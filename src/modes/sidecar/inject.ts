@@ -1,3 +1,4 @@
+/** Decides whether a pod gets a sidecar, and builds it, for both `ringfence inject` and the webhook. No I/O. */
 import { buildConfiguration, type SidecarConfiguration } from './configuration.ts';
 import { sidecarParts } from './containers.ts';
 import { findObstacle } from './obstacles.ts';

@@ -176,7 +176,7 @@ export interface Evidence extends GossipSigns {
   readonly fenced: boolean;
 }
 
-/** How long a member may keep sending after announcing that it is leaving (serf's LeavePropagateDelay). */
+/** How long a member may keep sending after announcing that it is leaving (serf config.go, LeavePropagateDelay). */
 const LEAVING_MS = 5_000;
 
 export type PeerFacts = Pick<PeerRecord, 'address' | 'port' | 'ambiguous' | 'lastOwnMs'> & {

@@ -15,7 +15,7 @@ export const PART_RINGS_TEXT =
 
 const MESSAGES = { alive: 'an alive message', frame: 'a message' } as const;
 
-/** The port is unknown (0) if the peer dialled us. */
+/** The port may be unknown (0) if the peer dialled us. */
 function peerText(peer: Mention['peer']): string {
   return peer.port === 0 ? peer.address : formatEndpoint(peer);
 }
