@@ -451,6 +451,31 @@ export function inNamespace(calls: Syscalls, fd: number | undefined): Syscalls {
   };
 }
 
+/** Sockets that are closed together. Declare the group with `using`, or call `close`. */
+export class SocketGroup implements Disposable {
+  readonly #calls: Syscalls;
+  readonly #fds: number[] = [];
+
+  constructor(calls: Syscalls) {
+    this.#calls = calls;
+  }
+
+  /** Throws a SystemError. */
+  open(family: Family, type: number, protocol = 0): number {
+    const fd = this.#calls.socket(family, type, protocol);
+    this.#fds.push(fd);
+    return fd;
+  }
+
+  close(): void {
+    for (const fd of this.#fds.splice(0)) this.#calls.close(fd);
+  }
+
+  [Symbol.dispose](): void {
+    this.close();
+  }
+}
+
 /** struct linger {onoff i32, linger i32}: enabled, with a timeout of 0. */
 const LINGER_ZERO = Buffer.from(new Int32Array([1, 0]).buffer);
 

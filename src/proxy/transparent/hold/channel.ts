@@ -2,7 +2,15 @@
 import { parseAddress } from '../../../core/protocol/address.ts';
 import { LOOPBACK } from '../kernel/self-test.ts';
 import { sockaddr } from '../sockaddr.ts';
-import { type Family, markSocket, SO_BINDTODEVICE, SOCK_DGRAM, SOL_SOCKET, type Syscalls } from '../syscalls.ts';
+import {
+  type Family,
+  markSocket,
+  SO_BINDTODEVICE,
+  SOCK_DGRAM,
+  SOL_SOCKET,
+  SocketGroup,
+  type Syscalls,
+} from '../syscalls.ts';
 import { encodeOrder, type KernelNote, MESSAGE_BYTES, NUMBER_BITS, ORDER, testOrder } from './messages.ts';
 
 /** Commands are sent to the discard port on lo. */
@@ -25,13 +33,9 @@ export interface HoldChannel {
 
 /** Opens the sockets. On failure it closes them all and throws a SystemError. */
 export function openHoldChannel(calls: Syscalls, port: number, families: readonly Family[]): HoldChannel {
-  const opened: number[] = [];
-  const close = () => {
-    for (const fd of opened.splice(0)) calls.close(fd);
-  };
+  const sockets = new SocketGroup(calls);
   const open = (family: Family, mark: number): number => {
-    const fd = calls.socket(family, SOCK_DGRAM);
-    opened.push(fd);
+    const fd = sockets.open(family, SOCK_DGRAM);
     calls.setBytes(fd, SOL_SOCKET, SO_BINDTODEVICE, Buffer.from('lo\0'));
     markSocket(calls, fd, mark);
     return fd;
@@ -62,10 +66,10 @@ export function openHoldChannel(calls: Syscalls, port: number, families: readonl
         for (let bit = 0; bit < NUMBER_BITS; bit++) if (give(testOrder(note), 2 ** bit)) number += 2 ** bit;
         return number;
       },
-      close,
+      close: () => sockets.close(),
     };
   } catch (error) {
-    close();
+    sockets.close();
     throw error;
   }
 }

@@ -11,34 +11,27 @@ import { type ProofKind, proofFor } from '../../../core/protocol/member-proof.ts
 import type { PeerPod } from '../../contract.ts';
 import { IPPROTO_TCP, synOf } from '../kernel/syn-probe.ts';
 import { boundAddress, sockaddr } from '../sockaddr.ts';
-import { SOCK_RAW, SOCK_STREAM, type Syscalls, SystemError } from '../syscalls.ts';
+import { SOCK_RAW, SOCK_STREAM, SocketGroup, type Syscalls, SystemError } from '../syscalls.ts';
 
 /** A proof that cannot be sent counts as lost, because proofs are repeated anyway. */
 export function sendProof(calls: Syscalls, kind: ProofKind, pod: PeerPod): void {
   const to = parseAddress(pod.address);
   if (to === undefined) return;
   const family = isV4Mapped(to) ? 4 : 6;
-  const opened: number[] = [];
-  const open = (type: number): number => {
-    const fd = calls.socket(family, type, IPPROTO_TCP);
-    opened.push(fd);
-    return fd;
-  };
+  using sockets = new SocketGroup(calls);
   try {
     // The socket is not kept, because it would receive a copy of the pod's TCP segments.
-    const raw = open(SOCK_RAW);
+    const raw = sockets.open(family, SOCK_RAW, IPPROTO_TCP);
     // Connecting makes the kernel choose the source address, which the checksum covers.
     if (calls.connect(raw, sockaddr(to, 0)) < 0) return;
     const from = boundAddress(calls, raw).address;
     // Let the kernel choose a free source port, so that the SYN cannot disturb a real connection.
-    const reserved = open(SOCK_STREAM);
+    const reserved = sockets.open(family, SOCK_STREAM, IPPROTO_TCP);
     calls.bind(reserved, sockaddr(from, 0));
     const sourcePort = boundAddress(calls, reserved).port;
     const syn = { family, from, to, sourcePort, port: pod.port, sequence: randomInt(2 ** 32) } as const;
     calls.send(raw, synOf(syn, proofFor(kind, pod)));
   } catch (error) {
     if (!(error instanceof SystemError)) throw error;
-  } finally {
-    for (const fd of opened) calls.close(fd);
   }
 }

@@ -12,7 +12,7 @@ import { formatAddress, isV4Mapped, parseAddress } from '../../../core/protocol/
 import { sameBytes } from '../../../core/protocol/label.ts';
 import { boundAddress, sockaddr } from '../sockaddr.ts';
 import { setTransparent } from '../sockets.ts';
-import { markSocket, SOCK_DGRAM, type Syscalls } from '../syscalls.ts';
+import { markSocket, SOCK_DGRAM, SocketGroup, type Syscalls } from '../syscalls.ts';
 import { findBridgeClash, interfacesIn } from './host-clashes.ts';
 
 /**
@@ -106,37 +106,28 @@ export function createDeliveryTest(calls: Syscalls, clock: Clock): DeliveryOptio
 async function testDelivery(calls: Syscalls, member: string, interfaces: Interfaces): Promise<string | undefined> {
   const peer = parseAddress(member) as Uint8Array;
   const family = isV4Mapped(peer) ? 4 : 6;
-  const sockets: number[] = [];
-  const open = (): number => {
-    const socket = calls.socket(family, SOCK_DGRAM);
-    sockets.push(socket);
-    return socket;
-  };
-  try {
-    // Connecting a UDP socket only looks up the route. That reveals the local address that this host uses to gossip
-    // with the member.
-    const route = open();
-    if (calls.connect(route, sockaddr(peer, 1)) < 0) throw new Error(`there is no route to ${member}`);
-    const own = boundAddress(calls, route).address;
-    if (sameBytes(own, peer)) throw new Error(`${member} is this host`);
-    const cidr = { address: formatAddress(own), prefix: family === 4 ? 32 : 128, family: `ipv${family}` } as const;
-    const bridged = findBridgeClash(`-${family}`, interfacesIn([cidr], interfaces));
-    if (bridged !== undefined) return bridged;
+  using sockets = new SocketGroup(calls);
+  // Connecting a UDP socket only looks up the route. That reveals the local address that this host uses to gossip
+  // with the member.
+  const route = sockets.open(family, SOCK_DGRAM);
+  if (calls.connect(route, sockaddr(peer, 1)) < 0) throw new Error(`there is no route to ${member}`);
+  const own = boundAddress(calls, route).address;
+  if (sameBytes(own, peer)) throw new Error(`${member} is this host`);
+  const cidr = { address: formatAddress(own), prefix: family === 4 ? 32 : 128, family: `ipv${family}` } as const;
+  const bridged = findBridgeClash(`-${family}`, interfacesIn([cidr], interfaces));
+  if (bridged !== undefined) return bridged;
 
-    const receiver = open();
-    const sender = open();
-    calls.bind(receiver, sockaddr(own, 0));
-    setTransparent(calls, sender, family);
-    markSocket(calls, sender, calls.marks.fence);
-    calls.bind(sender, sockaddr(peer, 0));
-    const to = sockaddr(own, boundAddress(calls, receiver).port);
-    for (let tries = 0; tries < TRIES_MAX; tries++) {
-      if (tries > 0) await sleep(RETRY_MS);
-      calls.sendto(sender, Buffer.of(0), 1, to);
-      if (calls.peek(receiver) > 0) return undefined;
-    }
-    return `this host's firewall drops packets on lo that have a member's source address (${member}). A VPN's anti-spoofing rule can cause this. Allow all traffic on lo`;
-  } finally {
-    for (const fd of sockets) calls.close(fd);
+  const receiver = sockets.open(family, SOCK_DGRAM);
+  const sender = sockets.open(family, SOCK_DGRAM);
+  calls.bind(receiver, sockaddr(own, 0));
+  setTransparent(calls, sender, family);
+  markSocket(calls, sender, calls.marks.fence);
+  calls.bind(sender, sockaddr(peer, 0));
+  const to = sockaddr(own, boundAddress(calls, receiver).port);
+  for (let tries = 0; tries < TRIES_MAX; tries++) {
+    if (tries > 0) await sleep(RETRY_MS);
+    calls.sendto(sender, Buffer.of(0), 1, to);
+    if (calls.peek(receiver) > 0) return undefined;
   }
+  return `this host's firewall drops packets on lo that have a member's source address (${member}). A VPN's anti-spoofing rule can cause this. Allow all traffic on lo`;
 }

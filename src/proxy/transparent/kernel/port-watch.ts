@@ -7,7 +7,7 @@
 import { networkInterfaces } from 'node:os';
 import { parseAddress } from '../../../core/protocol/address.ts';
 import { boundAddress, sockaddr } from '../sockaddr.ts';
-import { type Family, SOCK_DGRAM, SOCK_RAW, type Syscalls } from '../syscalls.ts';
+import { type Family, SOCK_DGRAM, SOCK_RAW, SocketGroup, type Syscalls } from '../syscalls.ts';
 import { PROBE, PROBE_SOURCE_PORT, QUESTION } from './port-watch-rules.ts';
 import { LOOPBACK } from './self-test.ts';
 import { arriveOnLoopback, IPPROTO_TCP, type Syn, synOf } from './syn-probe.ts';
@@ -128,14 +128,10 @@ export class PortWatch {
   }
 
   #send(syn: Syn): void {
-    const calls = this.#calls;
-    const fd = calls.socket(syn.family, SOCK_RAW, IPPROTO_TCP);
-    try {
-      const segment = synOf(syn);
-      calls.sendto(fd, segment, segment.length, sockaddr(syn.to, 0));
-    } finally {
-      calls.close(fd);
-    }
+    using sockets = new SocketGroup(this.#calls);
+    const fd = sockets.open(syn.family, SOCK_RAW, IPPROTO_TCP);
+    const segment = synOf(syn);
+    this.#calls.sendto(fd, segment, segment.length, sockaddr(syn.to, 0));
   }
 
   #arrive(syn: Syn): void {

@@ -13,7 +13,7 @@ import { listenersOn } from '../listeners.ts';
 import type { TransparentOptions } from '../options.ts';
 import { boundAddress, sockaddr } from '../sockaddr.ts';
 import { setTransparent } from '../sockets.ts';
-import { type Family, markSocket, SOCK_DGRAM, SOCK_RAW, SOCK_STREAM, type Syscalls } from '../syscalls.ts';
+import { type Family, markSocket, SOCK_DGRAM, SOCK_RAW, SOCK_STREAM, SocketGroup, type Syscalls } from '../syscalls.ts';
 import { markText } from './layout.ts';
 import { neighbourOf, type OwnAddress, ownAddresses, PortWatch } from './port-watch.ts';
 import { LOOPBACK, mtuOf, TEST_ADDRESSES, type TestProblem } from './self-test.ts';
@@ -134,16 +134,12 @@ function routeProblem(calls: Syscalls, { family, bytes }: OwnAddress): string | 
 
 /** Sends all probes at once. Resolves to the `problem` text of the first probe that does not arrive. */
 async function findLostProbe(options: ProofOptions, addresses: readonly OwnAddress[]): Promise<string | undefined> {
-  const sockets: number[] = [];
-  try {
-    let waiting = addresses.flatMap((address) => sendProbes(options, address, sockets));
-    for (let polls = 0; ; polls++) {
-      waiting = waiting.filter((probe) => !probe.hasArrived());
-      if (waiting.length === 0 || polls === POLLS_MAX) return waiting[0]?.problem;
-      await sleep(POLL_MS);
-    }
-  } finally {
-    for (const fd of sockets) options.calls.close(fd);
+  using sockets = new SocketGroup(options.calls);
+  let waiting = addresses.flatMap((address) => sendProbes(options, address, sockets));
+  for (let polls = 0; ; polls++) {
+    waiting = waiting.filter((probe) => !probe.hasArrived());
+    if (waiting.length === 0 || polls === POLLS_MAX) return waiting[0]?.problem;
+    await sleep(POLL_MS);
   }
 }
 
@@ -159,11 +155,10 @@ function canDialAny(watch: PortWatch, own: OwnAddress, peers: readonly Uint8Arra
 function sendProbes(
   { calls, port, proxyPort, tcpSource, members }: ProofOptions,
   { family, bytes }: OwnAddress,
-  sockets: number[],
+  sockets: SocketGroup,
 ): readonly Probe[] {
   const open = (type: number, mark: number, address = bytes): number => {
-    const fd = calls.socket(family, type, type === SOCK_RAW ? IPPROTO_TCP : 0);
-    sockets.push(fd);
+    const fd = sockets.open(family, type, type === SOCK_RAW ? IPPROTO_TCP : 0);
     markSocket(calls, fd, mark);
     if (address !== bytes) setTransparent(calls, fd, family);
     calls.bind(fd, sockaddr(address, 0));

@@ -9,7 +9,7 @@ import { sameBytes } from '../../../core/protocol/label.ts';
 import { MAGIC, SELF_TEST_MAGIC_AT } from '../hold/messages.ts';
 import { sockaddr } from '../sockaddr.ts';
 import { routeMtu, setTransparent } from '../sockets.ts';
-import { markSocket, SO_BINDTODEVICE, SOCK_DGRAM, SOL_SOCKET, type Syscalls } from '../syscalls.ts';
+import { markSocket, SO_BINDTODEVICE, SOCK_DGRAM, SOL_SOCKET, SocketGroup, type Syscalls } from '../syscalls.ts';
 import { markText } from './layout.ts';
 
 /** RFC 5737 and RFC 3849: addresses reserved for documentation. */
@@ -105,7 +105,7 @@ export class SelfTests {
 export function sendSelfTest(calls: Syscalls, family: 4 | 6, port: number, nonce: Uint8Array): TestProblem | undefined {
   const address = parseAddress(TEST_ADDRESSES[family]) as Uint8Array;
   const to = sockaddr(address, port);
-  let fd = -1;
+  using sockets = new SocketGroup(calls);
   try {
     const reference = mtuOf(calls, family, sockaddr(parseAddress(LOOPBACK[family]) as Uint8Array, port), 0);
     // Check that marked traffic is routed to lo. No other interface has the same MTU as lo, so compare the route's MTU
@@ -113,7 +113,7 @@ export function sendSelfTest(calls: Syscalls, family: 4 | 6, port: number, nonce
     // rules say.
     if (mtuOf(calls, family, to, calls.marks.toFence) !== reference)
       return { kind: 'broken', reason: `the routing rule for fwmark ${markText(calls.marks.toFence)} is missing` };
-    fd = calls.socket(family, SOCK_DGRAM);
+    const fd = sockets.open(family, SOCK_DGRAM);
     calls.setBytes(fd, SOL_SOCKET, SO_BINDTODEVICE, Buffer.from('lo\0'));
     markSocket(calls, fd, calls.marks.toFence);
     return calls.sendto(fd, nonce, nonce.length, to) < 0
@@ -121,8 +121,6 @@ export function sendSelfTest(calls: Syscalls, family: 4 | 6, port: number, nonce
       : undefined;
   } catch (error) {
     return { kind: 'untested', reason: (error as Error).message };
-  } finally {
-    if (fd >= 0) calls.close(fd);
   }
 }
 
@@ -138,14 +136,11 @@ export function whyNotReady(family: 4 | 6, { kind, reason }: TestProblem): strin
  * socket, and sends nothing.
  */
 export function mtuOf(calls: Syscalls, family: 4 | 6, to: Uint8Array, mark: number): number | undefined {
-  const fd = calls.socket(family, SOCK_DGRAM);
-  try {
-    // If the mark routes the packet to lo, the kernel uses the destination address as the source address too. That
-    // address does not belong to the network namespace, so an IPv4 `connect` would fail without IP_TRANSPARENT.
-    setTransparent(calls, fd, family);
-    markSocket(calls, fd, mark);
-    return calls.connect(fd, to) < 0 ? undefined : routeMtu(calls, fd, family);
-  } finally {
-    calls.close(fd);
-  }
+  using sockets = new SocketGroup(calls);
+  const fd = sockets.open(family, SOCK_DGRAM);
+  // If the mark routes the packet to lo, the kernel uses the destination address as the source address too. That
+  // address does not belong to the network namespace, so an IPv4 `connect` would fail without IP_TRANSPARENT.
+  setTransparent(calls, fd, family);
+  markSocket(calls, fd, mark);
+  return calls.connect(fd, to) < 0 ? undefined : routeMtu(calls, fd, family);
 }
