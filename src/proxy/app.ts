@@ -4,8 +4,7 @@
  * unreachable or reachable again, not on every failed dial.
  */
 
-import type { OpenedSeal } from '../core/protocol/encryption.ts';
-import { type Keyring, looksEncrypted } from '../core/protocol/encryption.ts';
+import { type Keyring, looksEncrypted, type OpenedSeal, SEAL_OVERHEAD_BYTES } from '../core/protocol/encryption.ts';
 import { MESSAGE_TYPE } from '../core/protocol/message-type.ts';
 import { decodeMessage } from '../core/protocol/messages.ts';
 import type { FenceContext } from './contract.ts';
@@ -87,9 +86,6 @@ const keyWatches = new WeakMap<Keyring, (key: number) => void>();
 /** The index of the primary key. memberlist encrypts with the first key (keyring.go). */
 const PRIMARY_KEY = 0;
 
-/** The shortest encrypted packet: version, nonce and tag (memberlist security.go `encryptOverhead`). */
-const SEALED_MIN_BYTES = 29;
-
 /** Makes `context` record in `flag` whether its app encrypts. The flag is in memory that the fence's threads share. */
 export function shareAppSeals(context: FenceContext, flag: SharedFlag): void {
   seals.set(context, flag);
@@ -130,7 +126,7 @@ export function notePacketOfApp(context: FenceContext, bytes: Uint8Array, at = 0
   // chance. In that case, only decoding tells them apart.
   if (type > 1) note(context, false);
   else if (((bytes[at + 1] as number) & 0xf0) !== 0x80) {
-    if (end - at >= SEALED_MIN_BYTES) note(context, true);
+    if (end - at >= SEAL_OVERHEAD_BYTES) note(context, true);
   } else if (flagOf(context).get() !== false && isPing(bytes.subarray(at, end))) note(context, false);
 }
 

@@ -149,9 +149,9 @@ export function lacksListing(admission: Admission, address: string): boolean {
 }
 
 export interface LabelDoubts {
-  /** Whether another ring may use the same cluster label. */
+  /** Whether another ring may use the same label. If so, a peer must be on the allowlist even if it sends the label. */
   readonly isLabelShared?: boolean | undefined;
-  /** Whether the allowlist is known to cover every member. */
+  /** Whether the allowlist is known to cover every member. If so, a peer must be on it even if it sends the label. */
   readonly needsListing?: boolean | undefined;
 }
 

@@ -339,7 +339,7 @@ export function readCounters(buffers: readonly ArrayBufferLike[]): CounterReadin
   const each = <Row>(rows: readonly Row[], first: number) => rows.map((row, i) => ({ ...row, value: at(first + i) }));
   return {
     all,
-    frames: readFrames([sums.buffer]),
+    frames: counted(all.frames),
     rejected: counted(all.rejected),
     wouldReject: counted(all.wouldReject),
     bytes: each(classes, BYTES_AT),

@@ -9,7 +9,7 @@
 import type { SealForm } from '../protocol/encryption.ts';
 import { encodeLabelHeader } from '../protocol/label.ts';
 import { MALFORMED_REASONS, type MalformedReason } from '../protocol/reason.ts';
-import { isLabelProof } from './admission.ts';
+import { isLabelProof, type LabelDoubts } from './admission.ts';
 import type { AppModes } from './learned-label.ts';
 import { type RejectReason, SHIELD_REASONS, type ShieldReason } from './reason.ts';
 import type { StreamShieldLimits } from './shield.ts';
@@ -109,15 +109,8 @@ export interface Decision {
   readonly fallback: boolean;
 }
 
-export interface PolicySettings extends AppModes {
+export interface PolicySettings extends AppModes, LabelDoubts {
   readonly stage: Stage;
-  /** Whether another ring may use the same label. If so, a peer must be on the allowlist even if it sends the label. */
-  readonly isLabelShared?: boolean | undefined;
-  /**
-   * Whether a peer must be on the allowlist even if it sends our cluster label. This is set when the allowlist covers
-   * every member.
-   */
-  readonly needsListing?: boolean | undefined;
   /**
    * A second cluster label that counts as `own` on inbound frames. The fence replaces it with the label that the app
    * expects.

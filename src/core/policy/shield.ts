@@ -8,7 +8,7 @@
  */
 
 import { ADDRESS_BYTES } from '../protocol/address.ts';
-import { COMPRESS_ALGORITHM, decompress } from '../protocol/codec/compression.ts';
+import { COMPRESS, COMPRESS_ALGORITHM, decompress } from '../protocol/codec/compression.ts';
 import type { Schema } from '../protocol/codec/msgpack.ts';
 import {
   bytesLength,
@@ -29,8 +29,8 @@ import {
   USER_STATE_MAX_BYTES,
 } from '../protocol/limits.ts';
 import { MESSAGE_TYPE } from '../protocol/message-type.ts';
-import { COMPRESS, MESSAGE_SCHEMAS, PUSH_PULL_NODE } from '../protocol/messages.ts';
-import { MESSAGE_COST, removeCrc } from '../protocol/packet.ts';
+import { MESSAGE_SCHEMAS, PUSH_PULL_NODE } from '../protocol/messages.ts';
+import { CRC_HEADER_BYTES, MESSAGE_COST, removeCrc } from '../protocol/packet.ts';
 import type { CodecReason } from '../protocol/reason.ts';
 import { eludesDecoder } from '../protocol/spelling.ts';
 import {
@@ -48,8 +48,6 @@ import type { ShieldReason } from './reason.ts';
  * a response.
  */
 export type MayReach = (address: Uint8Array, port: number) => boolean;
-
-const CRC_HEADER_BYTES = 5;
 
 /** The content of a compress message. `depth` counts the layers around it. */
 interface CompressedLayer {
@@ -559,5 +557,5 @@ function exploitInRow(row: RowScan, bytes: Uint8Array, at: number, end: number):
 function visitRowField(field: number, bytes: Uint8Array, at: number, end: number, row: RowScan): number {
   if (field === VSN) row.exploit = exploitInVersions(bytes, at, end, false);
   else if (field === INCARNATION) row.exploit = exploitInIncarnation(integerAt(bytes, at));
-  return row.exploit === undefined ? 0 : SCAN.lowest - 1;
+  return row.exploit === undefined ? 0 : STOP;
 }

@@ -30,10 +30,10 @@ export interface DskitRewriterOptions {
  * The bytes to forward, in order. They may be views of the pushed chunk, so do not modify that chunk until they are
  * written.
  */
-type DskitChunks = Parsed<readonly Uint8Array[], MalformedReason>;
+export type DskitChunks = Parsed<readonly Uint8Array[], MalformedReason>;
 
 /** Rewrites one connection from its first byte. It buffers at most 16 bytes between calls. */
-interface DskitRewriter {
+export interface DskitRewriter {
   /** Processes the next chunk. A failure is permanent: every later call returns it again. */
   push(chunk: Uint8Array): DskitChunks;
   /**

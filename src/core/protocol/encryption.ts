@@ -35,7 +35,7 @@ const BLOCK_BYTES = 16;
 const CIPHER_AT = VERSION_BYTES + NONCE_BYTES;
 
 /** The minimum overhead of encryption (security.go `encryptOverhead`). Version 0 also adds 1 to 16 bytes of padding. */
-const OVERHEAD_BYTES = CIPHER_AT + TAG_BYTES;
+export const SEAL_OVERHEAD_BYTES = CIPHER_AT + TAG_BYTES;
 
 /** Type byte and length of an encrypted stream. */
 export const SEALED_STREAM_HEADER_BYTES = 5;
@@ -235,7 +235,7 @@ export function sealStreamInSteps(
   const head = new Uint8Array(SEALED_STREAM_HEADER_BYTES);
   head[0] = MESSAGE_TYPE.encrypt;
   const padding = version === 0 ? BLOCK_BYTES - (plain.length % BLOCK_BYTES) : 0;
-  new DataView(head.buffer).setUint32(1, OVERHEAD_BYTES + plain.length + padding);
+  new DataView(head.buffer).setUint32(1, SEAL_OVERHEAD_BYTES + plain.length + padding);
   return keyring.seal(key, plain, Buffer.concat([head, label]), version, head);
 }
 
@@ -261,8 +261,9 @@ export function looksEncrypted(packet: Uint8Array): boolean {
 
 /** Whether a payload's first byte is an encryption version, and its length is valid for that version. */
 export function hasCiphertextShape(firstByte: number | undefined, length: number): boolean {
-  if (firstByte === 0) return length >= OVERHEAD_BYTES + BLOCK_BYTES && (length - OVERHEAD_BYTES) % BLOCK_BYTES === 0;
-  return firstByte === 1 && length >= OVERHEAD_BYTES;
+  if (firstByte === 0)
+    return length >= SEAL_OVERHEAD_BYTES + BLOCK_BYTES && (length - SEAL_OVERHEAD_BYTES) % BLOCK_BYTES === 0;
+  return firstByte === 1 && length >= SEAL_OVERHEAD_BYTES;
 }
 
 /** Whether the message, read as plaintext, is a msgpack map: a non-empty fixmap, a map16 or a map32. */
@@ -279,10 +280,10 @@ function* openSealed(
   otherLabel: Uint8Array,
 ): Work<Parsed<OpenedFrame>> {
   const version = sealed[0];
-  if (version === undefined) return failed('truncated', OVERHEAD_BYTES);
+  if (version === undefined) return failed('truncated', SEAL_OVERHEAD_BYTES);
   if (version !== 0 && version !== 1) return failed('encryption_version', 0);
   // This is security.go encryptedLength(vsn, 0). Empty plaintext is padded to a whole block.
-  const least = version === 0 ? OVERHEAD_BYTES + BLOCK_BYTES : OVERHEAD_BYTES;
+  const least = version === 0 ? SEAL_OVERHEAD_BYTES + BLOCK_BYTES : SEAL_OVERHEAD_BYTES;
   if (sealed.length < least) return failed('truncated', least);
   const withLabel = (one: Uint8Array): Work<Parsed<OpenedFrame> | undefined> =>
     openWith(keyring, sealed, Buffer.concat([head, one]), version, 'label');
@@ -356,7 +357,7 @@ function refusalBytes(): ReadonlySet<number> {
         compressMessage(plain, COMPRESS_ALGORITHM.lzw),
         compressMessage(plain, COMPRESS_ALGORITHM.snappy),
       ])
-      .map(({ length }) => SEALED_STREAM_HEADER_BYTES + OVERHEAD_BYTES + length),
+      .map(({ length }) => SEALED_STREAM_HEADER_BYTES + SEAL_OVERHEAD_BYTES + length),
   );
   return refusals;
 }
@@ -367,7 +368,7 @@ function refusalBytes(): ReadonlySet<number> {
  * remote state is not encrypted", for example, has 58 characters.) A push/pull that lists only one member with a short
  * name can be below this length, and then counts as `unknown`.
  */
-const OPENED_MIN_BYTES = SEALED_STREAM_HEADER_BYTES + OVERHEAD_BYTES + 130;
+const OPENED_MIN_BYTES = SEALED_STREAM_HEADER_BYTES + SEAL_OVERHEAD_BYTES + 130;
 
 /** The number of bytes that readSealedAnswer needs: the frame's header and the encryption version. */
 export const SEALED_ANSWER_HEAD_BYTES = SEALED_STREAM_HEADER_BYTES + 1;
@@ -391,11 +392,6 @@ export function readSealedAnswer(head: Uint8Array): 'refused' | 'opened' | 'unkn
 }
 
 /** How a message was encrypted, so that its response can be encrypted the same way. */
-export interface OpenedSeal {
+export interface OpenedSeal extends Omit<OpenedFrame, 'plain'> {
   readonly keyring: Keyring;
-  readonly form: SealForm;
-  readonly version: EncryptionVersion;
-  /** Position in `keyring`. */
-  readonly key: number;
-  readonly hasOtherLabel?: true;
 }

@@ -98,8 +98,6 @@ export const PUSH_PULL_NODE = {
     Vsn: 'bytes',
   },
 } as const satisfies Schema;
-/** memberlist net.go `compress`. */
-export const COMPRESS = { fields: { Algo: 'u8', Buf: 'bytes' } } as const satisfies Schema;
 /** memberlist net.go `userMsgHeader`. */
 export const USER_HEADER = { fields: { UserMsgLen: 'int' } } as const satisfies Schema;
 

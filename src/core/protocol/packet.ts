@@ -158,7 +158,7 @@ export function encodeCompound(parts: readonly Uint8Array[]): Uint8Array {
 }
 
 /** Type byte and checksum. */
-const CRC_HEADER_BYTES = 5;
+export const CRC_HEADER_BYTES = 5;
 
 /**
  * Verifies and removes the checksum of a packet's payload, `12 crc32-IEEE(4) rest`. Returns a view of the rest, or

@@ -6,7 +6,7 @@
  */
 
 import { ByteQueue } from './codec/byte-queue.ts';
-import { COMPRESS_ALGORITHM } from './codec/compression.ts';
+import { COMPRESS, COMPRESS_ALGORITHM } from './codec/compression.ts';
 import { LzwDecoder } from './codec/lzw.ts';
 import { decodeStruct, type Schema } from './codec/msgpack.ts';
 import {
@@ -36,7 +36,6 @@ import {
 } from './limits.ts';
 import { MESSAGE_TYPE } from './message-type.ts';
 import {
-  COMPRESS,
   decodeMessage,
   MESSAGE_SCHEMAS,
   type Message,

@@ -23,7 +23,7 @@ const DRAIN_PROBE_INTERVAL_MS = 250;
  * Errors that prove that the app is gone. Other errors do not prove that. A timeout may only mean that the app is slow,
  * and running out of file descriptors is the fence's own problem.
  */
-const GONE: ReadonlySet<string> = new Set(['ECONNREFUSED', 'EHOSTUNREACH', 'ENETUNREACH']);
+export const UNREACHABLE: ReadonlySet<string> = new Set(['ECONNREFUSED', 'EHOSTUNREACH', 'ENETUNREACH']);
 
 /** Resolves to the error of a TCP connection to the app, or to undefined if it connects. Never rejects. */
 function probeApp(app: Endpoint): Promise<NodeJS.ErrnoException | undefined> {
@@ -83,7 +83,7 @@ export function watchApp(app: Endpoint, health: AppHealth): AppWatch {
 export async function waitForAppToLeave(app: Endpoint, graceMs: number, cancelled: () => boolean): Promise<void> {
   const end = performance.now() + graceMs;
   while (performance.now() < end && !cancelled()) {
-    if (GONE.has((await probeApp(app))?.code ?? '')) return;
+    if (UNREACHABLE.has((await probeApp(app))?.code ?? '')) return;
     const left = Math.min(DRAIN_PROBE_INTERVAL_MS, end - performance.now());
     if (left > 0) await new Promise((resolve) => setTimeout(resolve, left));
   }

@@ -17,7 +17,7 @@ import type { Keep } from '../judge.ts';
 import { createPacketGate, type PacketGate, passedPacket } from '../packets.ts';
 import { createNodeStreams } from '../tcp/node-sockets.ts';
 import type { Streams } from '../tcp/streams.ts';
-import { type AppWatch, waitForAppToLeave, watchApp } from './app-watch.ts';
+import { type AppWatch, UNREACHABLE, waitForAppToLeave, watchApp } from './app-watch.ts';
 import { BoundedSender, SentCounter } from './sender.ts';
 import { type Remote, Remotes, Sessions } from './sessions.ts';
 import { type BoundSockets, bindBoth, LocalSockets } from './sockets.ts';
@@ -27,8 +27,6 @@ import { type BoundSockets, bindBoth, LocalSockets } from './sockets.ts';
  * when file descriptors run out.
  */
 const FAULT_INTERVAL_MS = 1_000;
-
-const UNREACHABLE: ReadonlySet<string> = new Set(['ECONNREFUSED', 'EHOSTUNREACH', 'ENETUNREACH']);
 
 /** A packet that arrived at `atMs`. */
 interface Arrived {

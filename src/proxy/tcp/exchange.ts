@@ -11,7 +11,7 @@ import { type Rewrite, VIEW } from '../../core/policy/decide.ts';
 import { isUnexpectedLabel } from '../../core/policy/learned-label.ts';
 import type { LimitedReason, RejectReason, ShieldReason } from '../../core/policy/reason.ts';
 import { choosePod } from '../../core/policy/ring-services.ts';
-import { createDskitRewriter } from '../../core/protocol/dskit.ts';
+import { createDskitRewriter, type DskitRewriter } from '../../core/protocol/dskit.ts';
 import { DSKIT_DIGEST_BYTES, DSKIT_PACKET_MAX_BYTES } from '../../core/protocol/limits.ts';
 import { detectTransport, type StreamHeader } from '../../core/protocol/stream-header.ts';
 import { sizeOf, type Work } from '../../core/protocol/work.ts';
@@ -25,7 +25,7 @@ import { ExchangeRecord } from './exchange-record.ts';
 import { createHeaderTap, type HeaderHandler, HeaderReader, isEncryptedStream, isPingStream } from './header.ts';
 import { StreamPayload } from './payload.ts';
 import { rejectStream } from './reject.ts';
-import { type FlowOf, passing, startRelay, type Transform, transforming } from './relay.ts';
+import { type FlowOf, passing, startRelay, transforming } from './relay.ts';
 import type { StreamScan } from './scan.ts';
 import type { SlotProgress } from './slots.ts';
 import { IdleOwner, reset, type SocketOwner, type StreamSocket } from './socket.ts';
@@ -672,12 +672,12 @@ function inFewWrites({ transport }: StreamHeader, first: readonly Uint8Array[]):
  * Returns the transform that forwards a dskit packet. Pass it the whole stream, including the header. `labelHeader`
  * comes from encodeLabelHeader.
  */
-function packetTransform(header: StreamHeader, rewrite: Rewrite, labelHeader: Uint8Array): Transform {
+function packetTransform(header: StreamHeader, rewrite: Rewrite, labelHeader: Uint8Array): DskitRewriter {
   return rewrite === 'keep' ? capPacket(header) : createDskitRewriter({ header, rewrite, labelHeader });
 }
 
 /** Forwards a dskit packet unchanged, but limits its size, because dskit's receiver has no limit of its own. */
-function capPacket({ labelAt }: StreamHeader): Transform {
+function capPacket({ labelAt }: StreamHeader): DskitRewriter {
   let bytes = 0;
   return {
     push(chunk) {

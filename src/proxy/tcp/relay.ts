@@ -7,7 +7,7 @@
  * when 64 KiB are waiting to be written, and the last read may add 64 KiB more.
  */
 import type { RejectReason } from '../../core/policy/reason.ts';
-import type { MalformedReason, Parsed } from '../../core/protocol/reason.ts';
+import type { DskitChunks, DskitRewriter } from '../../core/protocol/dskit.ts';
 import type { Timer, Timers } from '../timers.ts';
 import { confirmFin, reset, type SocketOwner, type StreamSocket } from './socket.ts';
 
@@ -50,19 +50,10 @@ export const passing: FlowOf = (sink) => ({
   isOpen: () => true,
 });
 
-/**
- * Rewrites the client's bytes on the fly, as DskitRewriter does. `push` returns the bytes that can be forwarded now,
- * and `end` returns the remainder at the FIN.
- */
-export interface Transform {
-  push(chunk: Uint8Array): Parsed<readonly Uint8Array[], MalformedReason>;
-  end(): Parsed<readonly Uint8Array[], MalformedReason>;
-}
-
 /** Passes bytes through a transform. If the transform reports malformed input, both sockets of the relay are reset. */
-export function transforming(transform: Transform): FlowOf {
+export function transforming(transform: DskitRewriter): FlowOf {
   return (sink) => {
-    const pass = (out: Parsed<readonly Uint8Array[], MalformedReason>): boolean => {
+    const pass = (out: DskitChunks): boolean => {
       if (out.ok) for (const bytes of out.value) sink.write(bytes);
       else sink.cut(out.reason);
       return out.ok;

@@ -17,9 +17,9 @@ import {
   type StreamShieldLimits,
 } from '../../core/policy/shield.ts';
 import { COMPRESS_ALGORITHM } from '../../core/protocol/codec/compression.ts';
-import type { OpenedSeal } from '../../core/protocol/encryption.ts';
 import {
   type Keyring,
+  type OpenedSeal,
   openSealedStreamInSteps,
   SEALED_STREAM_HEADER_BYTES,
   type SealForm,

@@ -22,10 +22,10 @@ import {
   encodeAlertmanagerFrame,
 } from '../../core/protocol/alertmanager.ts';
 import { ALERTMANAGER_FRAME_MAX_BYTES } from '../../core/protocol/limits.ts';
-import type { AppHealth } from '../app.ts';
-import type { AcceptedStream, FenceContext, StreamSettings } from '../contract.ts';
+import type { AcceptedStream } from '../contract.ts';
 import { CachedPeer, judge, type Keep, refuseUnread, refuseUnreadStream } from '../judge.ts';
 import { createPacketGate, type PacketGate, passedPacket } from '../packets.ts';
+import type { ExchangeParts } from '../tcp/exchange-parts.ts';
 import { PROGRESS, type SlotProgress } from '../tcp/slots.ts';
 import { reset } from '../tcp/socket.ts';
 import type { Connection } from '../tcp/streams.ts';
@@ -42,14 +42,8 @@ const LENGTH_FIELDS_MAX_BYTES = 8;
  */
 export const HELD_CHUNKS_MAX = 1024;
 
-export interface AlertmanagerParts {
-  readonly context: FenceContext;
-  readonly settings: StreamSettings;
-  readonly health: AppHealth;
-}
-
 export class AlertmanagerPackets implements Connection {
-  readonly #parts: AlertmanagerParts;
+  readonly #parts: ExchangeParts;
   readonly #socket: Socket;
   readonly #stream: AcceptedStream<Socket>;
   readonly #gate: PacketGate;
@@ -84,7 +78,7 @@ export class AlertmanagerPackets implements Connection {
   #isUnreadable = false;
 
   /** `socket` must be paused, and its first frame must be a packet that has not been consumed yet. */
-  constructor(parts: AlertmanagerParts, socket: Socket, stream: AcceptedStream<Socket>) {
+  constructor(parts: ExchangeParts, socket: Socket, stream: AcceptedStream<Socket>) {
     this.#parts = parts;
     this.#socket = socket;
     this.#stream = stream;

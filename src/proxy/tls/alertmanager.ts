@@ -8,22 +8,23 @@ import type { LimitedReason } from '../../core/policy/reason.ts';
 import { decodeAlertmanagerFrame } from '../../core/protocol/alertmanager.ts';
 import type { AcceptedStream } from '../contract.ts';
 import { judge, refuseUnreadStream } from '../judge.ts';
+import type { ExchangeParts } from '../tcp/exchange-parts.ts';
 import { PROGRESS, type SlotProgress } from '../tcp/slots.ts';
 import { reset } from '../tcp/socket.ts';
 import type { Connection } from '../tcp/streams.ts';
-import { AlertmanagerPackets, type AlertmanagerParts, HELD_CHUNKS_MAX } from './alertmanager-packets.ts';
+import { AlertmanagerPackets, HELD_CHUNKS_MAX } from './alertmanager-packets.ts';
 
 const NO_BYTES = Buffer.alloc(0);
 
 export class AlertmanagerConnection implements Connection {
-  readonly #parts: AlertmanagerParts;
+  readonly #parts: ExchangeParts;
   readonly #socket: Socket;
   readonly #stream: AcceptedStream<Socket>;
   readonly #exchange: () => Connection;
   #inner: Connection | undefined;
 
   /** `exchange` creates the handler for a connection that does not carry packets. `socket` must be paused. */
-  constructor(parts: AlertmanagerParts, socket: Socket, stream: AcceptedStream<Socket>, exchange: () => Connection) {
+  constructor(parts: ExchangeParts, socket: Socket, stream: AcceptedStream<Socket>, exchange: () => Connection) {
     this.#parts = parts;
     this.#socket = socket;
     this.#stream = stream;

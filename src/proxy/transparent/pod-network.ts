@@ -9,6 +9,7 @@ import { parseAddress } from '../../core/protocol/address.ts';
 import { hasIpv6, numericLookup } from '../addresses.ts';
 import type { Network } from '../network.ts';
 import { sockaddr } from './sockaddr.ts';
+import { WILDCARD } from './sockets.ts';
 import {
   type Family,
   inNamespace,
@@ -34,8 +35,6 @@ export interface PodNetwork extends Network {
   close(): void;
 }
 
-const ANY = { 4: '0.0.0.0', 6: '::' } as const;
-
 /** `file` is a namespace file, such as those in /run/netns. Throws if it cannot be opened or entered. */
 export function openPodNetwork(calls: Syscalls, file: string): PodNetwork {
   const namespace = openSync(file, 'r');
@@ -54,7 +53,7 @@ export function openPodNetwork(calls: Syscalls, file: string): PodNetwork {
     if (isClosed) throw new Error("the pod's network namespace is closed");
     const fd = there.socket(family, type);
     try {
-      const local = parseAddress(from ?? ANY[family]);
+      const local = parseAddress(from ?? WILDCARD[family]);
       if (local !== undefined && (from !== undefined || type === SOCK_DGRAM)) there.bind(fd, sockaddr(local, port));
       return open(fd);
     } catch (error) {
@@ -90,8 +89,8 @@ export function openPodNetwork(calls: Syscalls, file: string): PodNetwork {
         return socket.bind({ fd });
       });
     },
-    bindStream(port, address = ANY[6]) {
-      const local = address === ANY[6] && !there.inside(hasIpv6) ? ANY[4] : address;
+    bindStream(port, address = WILDCARD[6]) {
+      const local = address === WILDCARD[6] && !there.inside(hasIpv6) ? WILDCARD[4] : address;
       const fd = there.socket(local.includes(':') ? 6 : 4, SOCK_STREAM);
       try {
         there.setInt(fd, SOL_SOCKET, SO_REUSEADDR, 1);

@@ -29,7 +29,7 @@ import {
   SystemError,
 } from './syscalls.ts';
 
-const ANY = { 4: '0.0.0.0', 6: '::' } as const;
+export const WILDCARD = { 4: '0.0.0.0', 6: '::' } as const;
 
 const NET_RAW_MISSING =
   'CAP_NET_RAW is missing: set capabilities.add: ["NET_RAW"] on the container. This works only if the node binary in the image has that file capability. Alternatively, start with `setpriv --inh-caps +net_raw --ambient-caps +net_raw`';
@@ -71,7 +71,7 @@ function open(calls: Syscalls, family: Family, type: number, port: number, prepa
     if (family === 6) calls.setInt(fd, SOL_IPV6, IPV6_V6ONLY, 1);
     prepare(fd);
     if (calls.sharesPorts) calls.setInt(fd, SOL_SOCKET, SO_REUSEPORT, 1);
-    calls.bind(fd, sockaddr(parseAddress(ANY[family]) as Uint8Array, port));
+    calls.bind(fd, sockaddr(parseAddress(WILDCARD[family]) as Uint8Array, port));
     return fd;
   } catch (error) {
     if (fd >= 0) calls.close(fd);

@@ -11,7 +11,8 @@ import { encodeLzw } from './lzw-encoder.ts';
 import { decodeStruct, encodeRawHead, encodeStruct, type Schema } from './msgpack.ts';
 import { decodeSnappy, encodeSnappy } from './snappy.ts';
 
-const COMPRESS_SCHEMA = { fields: { Algo: 'u8', Buf: 'bytes' } } as const satisfies Schema;
+/** memberlist net.go `compress`. */
+export const COMPRESS = { fields: { Algo: 'u8', Buf: 'bytes' } } as const satisfies Schema;
 
 /**
  * The compression algorithms (memberlist net.go `compressionType`). Snappy exists only in Grafana's fork of memberlist,
@@ -25,7 +26,7 @@ export const COMPRESS_ALGORITHM = { lzw: 0, snappy: 1 } as const;
  */
 export function* decompressMessage(message: Uint8Array, maxBytes: number): Work<Parsed<Uint8Array>> {
   if (message[0] !== MESSAGE_TYPE.compress) return failed(message.length === 0 ? 'empty' : 'type_unexpected', 0);
-  const body = decodeStruct(message, 1, COMPRESS_SCHEMA);
+  const body = decodeStruct(message, 1, COMPRESS);
   if (!body.ok) return body;
   const { Algo, Buf } = body.value.fields;
   if (Algo !== COMPRESS_ALGORITHM.lzw && Algo !== COMPRESS_ALGORITHM.snappy) return failed('compress_algorithm', 1);
@@ -55,7 +56,7 @@ export function expandedLeftAfter(expandedLeft: number, result: Parsed<Uint8Arra
 
 /** Returns the algorithm of a compress message, or undefined if memberlist does not support it. */
 export function compressAlgorithm(message: Uint8Array): 0 | 1 | undefined {
-  const body = decodeStruct(message, 1, COMPRESS_SCHEMA);
+  const body = decodeStruct(message, 1, COMPRESS);
   const algorithm = body.ok ? body.value.fields.Algo : undefined;
   return algorithm === COMPRESS_ALGORITHM.lzw || algorithm === COMPRESS_ALGORITHM.snappy ? algorithm : undefined;
 }
@@ -64,7 +65,7 @@ export function compressAlgorithm(message: Uint8Array): 0 | 1 | undefined {
 export function* compressMessageInSteps(message: Uint8Array, algorithm: 0 | 1): Work<Uint8Array> {
   const buf = yield* algorithm === COMPRESS_ALGORITHM.lzw ? encodeLzw(message) : encodeSnappy(message);
   // Buf is the last field. An empty one is encoded as the single byte nil, which the real value replaces.
-  const head = encodeStruct({ Algo: algorithm, Buf: new Uint8Array(0) }, COMPRESS_SCHEMA).subarray(0, -1);
+  const head = encodeStruct({ Algo: algorithm, Buf: new Uint8Array(0) }, COMPRESS).subarray(0, -1);
   return yield* join([Uint8Array.of(MESSAGE_TYPE.compress), head, encodeRawHead(buf.length), buf]);
 }
 

@@ -12,6 +12,7 @@
  * The fallback cannot take over the connections that the fence has accepted. They close if the fence dies, and stall if
  * it freezes. Alertmanager never closes its TLS connections, so a frozen fence can cost that ring a member.
  */
+import { MESSAGE_TYPE } from '../../../core/protocol/message-type.ts';
 import { markText } from '../kernel/layout.ts';
 import { closedPortRules, closedPortSet, LEFT_TO_KERNEL } from './closed-port.ts';
 import { kernelPathRules, kernelPathSets } from './kernel-path-rules.ts';
@@ -292,7 +293,7 @@ function passingChains({ port, failOpen }: HeldFence, sendsDscp: boolean): reado
       // The local app uses no cluster label and would drop a labelled datagram, so reject the datagram. The ICMP error
       // carries the DSCP mark `away`, which tells the sender that the local fence is down. The sender's later datagrams
       // then bypass its own fence, and arrive unlabelled.
-      `${is('unlabelled')} meta l4proto udp ${payloadField(0, 1)} ${LABEL_TYPE} reject with icmpx admin-prohibited`,
+      `${is('unlabelled')} meta l4proto udp ${payloadField(0, 1)} ${MESSAGE_TYPE.hasLabel} reject with icmpx admin-prohibited`,
       `goto held_${port}`,
     ]),
     chain(
@@ -347,6 +348,3 @@ function noSocketChains(port: number): readonly string[] {
     ]),
   ];
 }
-
-/** The first byte of every labelled packet (memberlist's message type for a label header). */
-const LABEL_TYPE = 244;

@@ -3,6 +3,7 @@
  */
 import { existsSync, readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import { isDeepStrictEqual } from 'node:util';
+import { parseJson } from '../../../base/process/json.ts';
 import { hasIpv6 } from '../../addresses.ts';
 import { StartError } from '../../contract.ts';
 import {
@@ -360,13 +361,9 @@ async function readRouting(place: RulesPlace, layout: Layout, family: FamilyFlag
 const IP_UNREADABLE = 'ip returned no JSON (iproute2 4.14 or later is needed)';
 
 function parseList(text: string): unknown[] {
-  try {
-    const value: unknown = JSON.parse(text);
-    if (Array.isArray(value)) return value;
-  } catch (cause) {
-    throw new StartError('ip_unreadable', IP_UNREADABLE, { cause });
-  }
-  throw new StartError('ip_unreadable', IP_UNREADABLE);
+  const value = parseJson(text);
+  if (!Array.isArray(value)) throw new StartError('ip_unreadable', IP_UNREADABLE);
+  return value;
 }
 
 /**

@@ -17,7 +17,7 @@ const EXHAUSTED_WAIT_MS = 50;
 
 const EXHAUSTED: ReadonlySet<string> = new Set(['EMFILE', 'ENFILE', 'ENOBUFS', 'ENOMEM']);
 
-export interface AcceptEvents {
+interface AcceptEvents {
   /**
    * `destination` is the connection's original destination, before tproxy. The socket is paused, and nothing has been
    * read from it.

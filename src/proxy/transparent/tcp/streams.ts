@@ -10,7 +10,7 @@ import { createStreams, type Streams } from '../../tcp/streams.ts';
 import { createPeerBinder, openStreamSocket, PEER_PORT_FIRST } from '../sockets.ts';
 import { STATUS } from '../thread/messages.ts';
 import type { WorkerFence } from '../thread/worker-fence.ts';
-import { type AcceptEvents, acceptStreams } from './accept-loop.ts';
+import { acceptStreams } from './accept-loop.ts';
 import { type Diallers, rawDiallers } from './dial.ts';
 
 /** The rate limit on reports of failed accepts. */
@@ -40,7 +40,7 @@ export function openRawStreams({ thread, start, context, status }: WorkerFence, 
   const streams = createStreams(context, settings, health, loop.timers, calls.md5);
   const diallers = rawDiallers(io, calls, createPeerBinder(calls));
   const local = createLocalAddresses(context.now, () => calls.inside(networkInterfaces));
-  const onStream: AcceptEvents['onStream'] = createConnectionHandler(context, { ...start, local, diallers, streams });
+  const onStream = createConnectionHandler(context, { ...start, local, diallers, streams });
   const listeners: { close(): void }[] = [];
   const open = withListeners(streams, listeners);
   try {

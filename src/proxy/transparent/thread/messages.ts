@@ -159,8 +159,7 @@ export const STATUS = {
 
 type StatusKey = (typeof STATUS)[keyof typeof STATUS];
 
-const STATUS_COUNT = 8;
-const STATUS_BYTES = STATUS_COUNT * Int32Array.BYTES_PER_ELEMENT;
+const STATUS_BYTES = Object.keys(STATUS).length * Int32Array.BYTES_PER_ELEMENT;
 
 /** How a flag (`appUp`, `appSeals`) is stored in the shared status. */
 const UNKNOWN = 0;

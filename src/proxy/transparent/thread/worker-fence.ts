@@ -7,9 +7,9 @@ import { type OtherPods, otherPodsOf, type PodScope } from '../../../core/gossip
 import type { PodDirectory } from '../../../core/gossip/merge/pod-directory.ts';
 import { createQuarantine, type QuarantineSet } from '../../../core/gossip/merge/quarantine.ts';
 import { createPeerTable } from '../../../core/gossip/peers.ts';
-import { type Admission, createAdmission, isLabelProofAt } from '../../../core/policy/admission.ts';
+import { createAdmission, isLabelProofAt } from '../../../core/policy/admission.ts';
 import { createCounters } from '../../../core/policy/counters.ts';
-import { createSnapshot, type Snapshot } from '../../../core/policy/decide.ts';
+import { createSnapshot } from '../../../core/policy/decide.ts';
 import { createKeyring, type Keyring } from '../../../core/protocol/encryption.ts';
 import { sameBytes } from '../../../core/protocol/label.ts';
 import { shareAppSeals, watchKeyOfRing } from '../../app.ts';
@@ -197,12 +197,7 @@ export function createWorkerFence(
  * Converts FenceRules to the form that evaluation uses. The result is a single value, so that no frame sees a partial
  * update.
  */
-function prepareRules({ policy, admission, starting }: FenceRules): {
-  readonly snapshot: Snapshot;
-  readonly admission: Admission;
-  readonly starting: boolean;
-  readonly canAsk: boolean;
-} {
+function prepareRules({ policy, admission, starting }: FenceRules) {
   return {
     snapshot: createSnapshot(policy),
     admission: createAdmission(admission),
