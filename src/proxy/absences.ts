@@ -1,7 +1,4 @@
-/**
- * Sums up a fence's absences. An absence is a period in which the fence was unresponsive, so that the kernel fallback
- * filtered the gossip instead.
- */
+/** Sums up a fence's recent downtime. */
 import type { Absence, Absences } from './contract.ts';
 
 /**

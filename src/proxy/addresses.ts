@@ -6,27 +6,19 @@ import type { Endpoint } from './contract.ts';
 
 const V4_MAPPED = /^::ffff:(\d+\.\d+\.\d+\.\d+)$/i;
 
-/**
- * Converts an address that a Node.js socket reports to an Endpoint: the zone is removed, and IPv4-mapped IPv6 becomes
- * IPv4.
- */
+/** Converts an address that a Node.js socket reports. */
 export function endpointOf(socketAddress: string, port: number): Endpoint {
   const zone = socketAddress.indexOf('%');
   const bare = zone < 0 ? socketAddress : socketAddress.slice(0, zone);
   return { address: V4_MAPPED.exec(bare)?.[1] ?? bare, port };
 }
 
-/**
- * Converts `address` to the form that a socket bound to `local` needs. An IPv6 socket needs an IPv4 address in its
- * IPv4-mapped form.
- */
+/** Converts `address` to the form that a socket bound to `local` needs: IPv4-mapped, for an IPv6 socket. */
 export function socketAddressFor(address: string, local: string): string {
   return isIPv6(local) && !isIPv6(address) ? `::ffff:${address}` : address;
 }
 
-/**
- * A `lookup` function for numeric addresses. It skips the resolver, so that the socket binds and connects immediately.
- */
+/** A `lookup` for numeric addresses. It skips the resolver, so the socket binds and connects immediately. */
 export function numericLookup(
   host: string,
   _options: unknown,

@@ -13,10 +13,7 @@ export interface AppHealth {
   /** Whether the last dial succeeded. Undefined before the first dial. */
   up(): boolean | undefined;
   connected(): void;
-  /**
-   * Records a failed dial. `why` comes from Ringfence, the kernel or OpenSSL, never from a peer. It may span several
-   * lines.
-   */
+  /** `why` comes from Ringfence, the kernel or OpenSSL, never from a peer. It may span several lines. */
   failed(why: string): void;
 }
 
@@ -27,7 +24,6 @@ export interface SharedFlag {
   swap(answer: boolean): boolean | undefined;
 }
 
-/** Creates a flag that only this thread uses. */
 function localFlag(): SharedFlag {
   let kept: boolean | undefined;
   return {
@@ -142,10 +138,7 @@ function note(context: FenceContext, sealed: boolean): void {
   if (flag.get() !== sealed) flag.swap(sealed);
 }
 
-/**
- * Records whether the app's request or response on a stream is encrypted. `first` is the start of the message, after
- * the label.
- */
+/** Records whether the app's request or response is encrypted. `first` starts after the label. */
 export function noteStreamOfApp(context: FenceContext, first: Uint8Array): void {
   if (first.length > 0) note(context, first[0] === MESSAGE_TYPE.encrypt);
 }

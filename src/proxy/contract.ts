@@ -1,8 +1,4 @@
-/**
- * The interfaces between a fence and its data path. A data path is the code that receives and forwards gossip, in
- * listen mode or transparent mode. Every data path implements DataPath. The fence gives it a context, rules, options
- * and access to inspection.
- */
+/** The interfaces between a fence and its data path, in listen mode or transparent mode. */
 
 import type { FrameSource } from '../core/gossip/gossip.ts';
 import type { ExchangeResult } from '../core/gossip/history/kinds.ts';
@@ -40,14 +36,9 @@ export interface Rejection {
   readonly peer: Endpoint;
   readonly labelState: LabelState;
   readonly reason: RejectReason;
-  /**
-   * Set if the fence let the frame pass because it is at `observe`. The value is the later stage that would have
-   * rejected the frame. Undefined if the fence really rejected the frame.
-   */
+  /** Set if the frame passed because the fence is at `observe`: the later stage that would have rejected it. */
   readonly wouldRejectAt?: Stage;
-  /**
-   * Whether the peer was rejected (`peer_not_admitted`) only because DNS does not list it. The main thread sets this.
-   */
+  /** Whether `peer_not_admitted` is only because DNS does not list the peer. The main thread sets this. */
   readonly unlisted?: boolean;
   /** A copy of the frame's label. An attacker may have chosen its bytes, so escape them before displaying them. */
   readonly label: Uint8Array;
@@ -55,10 +46,7 @@ export interface Rejection {
   readonly bytes: number;
 }
 
-/**
- * An unlabelled datagram from the app that fits the MTU of its route, but would exceed the MTU once the fence adds the
- * cluster label.
- */
+/** An unlabelled datagram from the app that the cluster label would push over the MTU of its route. */
 export interface LabelOverMtu {
   readonly atMs: number;
   readonly peer: Pick<Endpoint, 'address'>;
@@ -124,10 +112,7 @@ export interface Absence {
   readonly dropped: number;
 }
 
-/**
- * The totals for all periods of fence downtime that ended within the last hour. `endMs` is the end of the most recent
- * period.
- */
+/** The totals of the absences that ended within the last hour. `endMs` is that of the most recent one. */
 export interface Absences extends Absence {
   readonly count: number;
 }
@@ -208,22 +193,13 @@ export interface FenceContext {
   /** Returns monotonic milliseconds since the Unix epoch, comparable across threads. */
   now(): number;
   onRejection(rejection: Rejection): void;
-  /**
-   * Reports a datagram that the cluster label would push over the MTU. Only the transparent data path knows the MTUs,
-   * so only it calls this. It suppresses most repeated reports.
-   */
+  /** Only the transparent data path knows the MTUs, so only it calls this. It suppresses most repeated reports. */
   onLabelOverMtu?(datagram: LabelOverMtu): void;
-  /**
-   * Reports that a connection from the app to a peer could not be established. When many dials fail at once, the
-   * transparent data path reports only a sample, but the counters include all of them.
-   */
+  /** When many dials fail at once, the transparent data path reports a sample. The counters include all. */
   onFailedDial?(dial: FailedDial): void;
   /** Reports how a connection ended, unless its dial failed. The transparent data path limits the rate of reports. */
   onExchange?(exchange: FinishedExchange): void;
-  /**
-   * Reports a period in which the fence was down. Only the transparent data path calls this. It does so when the fence
-   * recovers, and periodically if the fence is running but keeps lagging.
-   */
+  /** The transparent data path calls this when the fence recovers, and periodically while it keeps lagging. */
   onAbsence?(absence: Absence): void;
   /** Reports a local fault (app unreachable, socket error), or the recovery from one. `message` is one escaped line. */
   onFault(fault: Fault): void;
@@ -249,16 +225,10 @@ export interface PathLimits {
   readonly streamsPerPeer: number;
   readonly sessions: number;
   readonly sessionIdleMs: number;
-  /**
-   * After the fence sends an error message on a rejected stream, it reads and discards further data. These settings
-   * limit how long it reads, and how many bytes.
-   */
+  /** For how long, and how many bytes, the fence discards from a rejected stream after its error message. */
   readonly rejectDrainMs: number;
   readonly rejectDrainBytes: number;
-  /**
-   * The fence buffers the start of a stream if it must check that part before forwarding it. This is how long the
-   * sender may take to send that part.
-   */
+  /** How long a sender may take over the start of a stream that the fence must check before forwarding it. */
   readonly holdTimeoutMs: number;
   /**
    * The maximum number of bytes buffered while the fence checks streams before forwarding them: per stream, and for all
@@ -290,17 +260,9 @@ export interface StreamSettings {
    */
   readonly tls?: TlsTermination;
   readonly rejectStreams: RejectStreams;
-  /**
-   * The ring's tag, which is a number derived from the ring's name. Members announce the tag as their TCP window size
-   * in the handshake (protocol/ring-tag.ts). A peer that announces the tag is a member, so the fence need not verify
-   * that peer with a ping.
-   */
+  /** The TCP window that identifies a member in the handshake (protocol/ring-tag.ts), which saves a ping. */
   readonly ringTag?: number;
-  /**
-   * The TCP window size that members announce instead of `ringTag` while they use the kernel path, on which connections
-   * between members bypass the fence. Like `ringTag`, it identifies the peer as a member. Set only if the kernel path
-   * is enabled.
-   */
+  /** What members announce instead of `ringTag` while they use the kernel path. Set only if that is enabled. */
   readonly kernelPathTag?: number;
   readonly limits: PathLimits;
 }
@@ -388,36 +350,20 @@ export interface DataPath {
    * counters, or the process may not read them.
    */
   bypassDropped?(): BypassDropped | undefined;
-  /**
-   * Whether the installed kernel rules include the kernel fallback. Rules that an earlier Ringfence release installed
-   * do not include it.
-   */
+  /** Whether the installed kernel rules include the kernel fallback. */
   hasHold?(): boolean;
-  /**
-   * Whether another program on the host keeps gossip from passing through this data path. In that case the kernel
-   * fallback handles the gossip.
-   */
+  /** Whether another program on the host blocks this data path, so that the kernel fallback handles the gossip. */
   isBlocked?(): boolean;
   /**
    * If another program intercepts connections to the gossip port, returns a message with the problem and its fix. A
    * gateway does not call this method, because it stops a fence whose port is intercepted.
    */
   whyTaken?(): string | undefined;
-  /**
-   * Returns the sum of the recent periods in which the fence was down, or undefined if the kernel fallback is not in
-   * use.
-   */
+  /** Undefined if the kernel fallback is not in use. */
   absences?(): Absences | undefined;
-  /**
-   * When a peer's fence knows that the receiver of a packet is a member, it sets a DSCP mark on the packet. The kernel
-   * fallback has a list of member addresses. Returns the addresses on that list that have sent no packet with the mark.
-   * Undefined until the first check is complete.
-   */
+  /** The kernel fallback's members that have sent no DSCP mark. Undefined until the first check is complete. */
   unmarked?(): readonly string[] | undefined;
-  /**
-   * Whether the flood guard is active, which means that the kernel is dropping foreign packets because of a flood.
-   * Undefined if this data path has no flood guard.
-   */
+  /** Whether the kernel is dropping foreign packets. Undefined if this data path has no flood guard. */
   floodGuard(): boolean | undefined;
   notReady(): Promise<NotReady>;
   /**
@@ -473,9 +419,7 @@ export class StartError extends Error {
   }
 }
 
-/**
- * The settings of the flood guard, which makes the kernel drop foreign packets at the fence's sockets (flood/guard.ts).
- */
+/** The settings of the flood guard (flood/guard.ts). */
 export interface FloodOptions {
   /** The rate of rejected packets that counts as a flood. 0 disables flood protection. */
   readonly packetsPerSecond: number;
@@ -489,17 +433,11 @@ export interface ListenOptions {
   readonly listen: Endpoint;
   readonly app: Endpoint;
   readonly streams: StreamSettings;
-  /**
-   * The settings of the flood guard, which makes the kernel drop foreign packets during a flood. If undefined, there is
-   * no such protection.
-   */
+  /** If undefined, there is no flood guard. */
   readonly flood?: FloodOptions;
 }
 
-/**
- * The queues into which one thread copies frames for inspection (inspection/queue.ts). There are four queues: passed
- * packets, rejected packets, passed streams and rejected streams.
- */
+/** The queues into which one thread copies passed and rejected frames for inspection (inspection/queue.ts). */
 export interface InspectionQueues {
   readonly own: SharedArrayBuffer;
   readonly rejected: SharedArrayBuffer;
@@ -507,10 +445,7 @@ export interface InspectionQueues {
   readonly rejectedStreams: SharedArrayBuffer;
 }
 
-/**
- * The engine thread is the worker thread that forwards gossip in transparent mode. It cannot share the main thread's
- * FenceContext, so it builds its own for each fence from these options.
- */
+/** The engine thread cannot share the main thread's FenceContext, so it builds its own from these options. */
 export interface WorkerOptions {
   readonly label: Uint8Array;
   readonly peersBuffer: SharedArrayBuffer;
@@ -521,15 +456,9 @@ export interface WorkerOptions {
    * always call the data path's `answered(address)`. It must not make that call synchronously.
    */
   ask(peer: UnclearPeer): void;
-  /**
-   * How long a frame may wait while the fence looks up its peer, and how many bytes of such frames may be queued at
-   * once.
-   */
+  /** How long a frame may wait for a lookup of its peer, and how many bytes may wait at once. */
   readonly waits: { readonly waitMs: number; readonly bytesMax: number };
-  /**
-   * If rejected packets reach this rate, the kernel starts to drop them before they reach the fence. 0 disables this
-   * protection.
-   */
+  /** The rate of rejected packets that counts as a flood. 0 disables flood protection. */
   readonly floodPacketsPerSecond: number;
   payload(): PayloadRules;
   /** The table of pods that the quarantine rules refer to. All fences of a process share one PodDirectory. */
@@ -550,7 +479,7 @@ export interface PodRequests {
 /** Which source address the app sees on TCP: the peer's own, or the pod's. */
 export type TcpSource = 'peer' | 'pod';
 
-/** Settings for the kernel fallback, which handles gossip while a fence is down. */
+/** Settings for the kernel fallback. */
 export interface HoldSettings {
   /**
    * What the kernel fallback does with gossip while the fence is down. If undefined, it passes as much traffic as it
@@ -585,10 +514,7 @@ export interface PayloadAccess {
    * cluster label.
    */
   reseal(): boolean;
-  /**
-   * Returns the quarantined members. The fence strips their alive entries from gossip. Undefined while quarantine is
-   * off.
-   */
+  /** The members whose alive entries the fence strips from gossip. Undefined while quarantine is off. */
   quarantine(): QuarantineSet | undefined;
   /**
    * Whether the fence has capacity to inspect one more packet. `bytes` is the packet's size without its label. If there
@@ -618,7 +544,6 @@ export interface PayloadRules {
   readonly quarantine: QuarantineRules | undefined;
 }
 
-/** A PayloadAccess that neither reads nor modifies payloads. */
 export const NO_PAYLOAD_ACCESS: PayloadAccess = {
   keyring: () => undefined,
   reseal: () => false,

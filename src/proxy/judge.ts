@@ -120,18 +120,12 @@ export function sealLabelsOf(context: FenceContext, toApp: boolean, keepsSeal = 
   return toApp ? { label: ring, releaseLabel: app } : { label: app, releaseLabel: ring };
 }
 
-/**
- * Whether the app's encrypted frames may have to be re-encrypted for the network, either because `reseal` is set or
- * because the fence replaces the app's label.
- */
+/** Whether the app's encrypted frames may have to be re-encrypted for the network. */
 export function resealsForWire(context: FenceContext): boolean {
   return context.payload.reseal() || context.snapshot().app !== undefined;
 }
 
-/**
- * Returns the label header that the fence adds to a frame. Normally this is `ringHeader`, which encodes the ring's
- * label. If the frame goes to an app that uses a different label, the header encodes the app's label instead.
- */
+/** Returns the header with the ring's label, or with the app's if the frame goes to an app with another one. */
 export function headerToAdd(context: FenceContext, direction: Direction, ringHeader: Uint8Array): Uint8Array {
   return (direction === 'inbound' && context.snapshot().app?.header) || ringHeader;
 }
@@ -145,10 +139,7 @@ export function judge(context: FenceContext, frame: SeenFrame, peer: CachedPeer 
   return ruling.decision;
 }
 
-/**
- * The decision on a frame, plus the values that are derived from it. Frames can share a Ruling if they have the same
- * kind, the same label state (such as `own` or `foreign`) and the same peer flags (`viewOf`).
- */
+/** A decision and its derived values. Frames of the same kind, label state and `viewOf` can share one. */
 export interface Ruling {
   readonly decision: Decision;
   /** The counters to increment for the frame. */
@@ -269,7 +260,6 @@ function peerOf({ peer }: SeenFrame): CachedPeer {
   return new CachedPeer(peer.address, peer.port);
 }
 
-/** Whether a frame was rejected because of its peer's identity. */
 export function isAboutPeer(reason: RejectReason | undefined): boolean {
   return reason === 'peer_not_admitted' || reason === 'peer_foreign' || reason === 'peer_changed';
 }
@@ -299,10 +289,7 @@ export function preview(context: FenceContext, frame: SeenFrame, peer: CachedPee
   return decide(frame, PEER_VIEWS[view] as PeerView, context.snapshot());
 }
 
-/**
- * The reasons for rejecting a frame that the fence can find only by reading the payload. Either the payload contains an
- * exploit, or it is too large to buffer for the exploit scan.
- */
+/** What only the payload can show: an exploit, or that it is too large to buffer for the exploit scan. */
 export type LateReason = ShieldReason | 'hold_limit';
 
 /**
@@ -369,10 +356,7 @@ export function refuseUnread(context: FenceContext, frame: UnreadFrame, reason: 
   context.onRejection({ ...frame, atMs: context.now(), reason, label: NO_LABEL });
 }
 
-/**
- * Counts and reports a connection that the fence refuses before reading it. The report has the label state `opaque`,
- * which means that the fence could not see the cluster label.
- */
+/** Counts and reports a connection that the fence refuses before it could see the cluster label. */
 export function refuseUnreadStream(
   context: FenceContext,
   { direction, peer }: Pick<UnreadFrame, 'direction' | 'peer'>,
@@ -395,10 +379,7 @@ export class CachedPeer implements Endpoint {
   readonly port: number;
   /** The address as 16 bytes; undefined if it is not a valid address. */
   readonly bytes: Uint8Array | undefined;
-  /**
-   * Whether the peer's last TCP handshake showed that it is a member. A member shows this by putting a number derived
-   * from the ring's name in its SYN-ACK (protocol/ring-tag.ts).
-   */
+  /** Whether the peer's last SYN-ACK had the ring's tag (protocol/ring-tag.ts), which shows that it is a member. */
   wasTagged = false;
   #known: PeerHandle | undefined;
   /** The allowlist revision from which the next three fields were computed. */
@@ -408,10 +389,7 @@ export class CachedPeer implements Endpoint {
   #changed = false;
   /** When the fence last checked that this address still belongs to the member that gossip lists for it. */
   #askedMs = 0;
-  /**
-   * Describes the peer's last frame that was queued for inspection: how its cluster label was classified, and when it
-   * was queued.
-   */
+  /** The label state and the time of the peer's last frame that was queued for inspection. */
   #toldState: FrameState | undefined;
   #toldMs = 0;
 
@@ -427,27 +405,17 @@ export class CachedPeer implements Endpoint {
     return this.#known;
   }
 
-  /**
-   * Records that the fence queued a frame from this peer, so that its gossip can be inspected. `state` classifies the
-   * frame's cluster label, and is undefined if the frame was rejected.
-   */
+  /** Records that a frame of this peer was queued for inspection. `state` is undefined if it was rejected. */
   inspected(state: FrameState | undefined, nowMs: number): void {
     this.#toldState = state;
     this.#toldMs = nowMs;
   }
 
-  /**
-   * Whether the peer's last inspected frame is more recent than SENDER_FRESH_MS, and its cluster label was classified
-   * as `state`.
-   */
   wasInspected(state: FrameState, nowMs: number): boolean {
     return this.#toldState === state && nowMs - this.#toldMs < SENDER_FRESH_MS;
   }
 
-  /**
-   * Before the fence sends broadcasts to this address, it checks that the address still belongs to the same member.
-   * Returns whether a new check is due. Each check is valid for PRESENCE_VALID_MS.
-   */
+  /** Whether a presence check (pending-frames.ts) is due before the fence sends broadcasts to this address. */
   needsCheck(nowMs: number): boolean {
     return nowMs - this.#askedMs >= PRESENCE_VALID_MS;
   }
@@ -456,10 +424,7 @@ export class CachedPeer implements Endpoint {
     this.#askedMs = nowMs;
   }
 
-  /**
-   * Returns the facts about the peer as a bit set of VIEW flags (decide.ts). They come from the allowlist and from the
-   * peer table, which records the cluster labels that each peer has sent.
-   */
+  /** Returns the facts about the peer as a bit set of VIEW flags (decide.ts). */
   view(context: FenceContext, nowMs: number): number {
     const admission = context.admission();
     if (admission.revision !== this.#revision) {

@@ -1,8 +1,4 @@
-/**
- * An address proves that it belongs to a member by sending the ring's cluster label. This module reports which
- * addresses have done so. It wraps the peer table, because the table takes addresses as bytes and some callers have
- * them as text.
- */
+/** Looks up whether an address has sent the ring's cluster label. Unlike the peer table, it takes text. */
 import { BoundedTable } from '../core/gossip/bounded.ts';
 import { MEMORY, type PeerHandle, type PeerTable } from '../core/gossip/peers.ts';
 import { parseAddress } from '../core/protocol/address.ts';
@@ -20,10 +16,7 @@ export interface LabelProofs {
  */
 const PROVEN_KEPT = 256;
 
-/**
- * Creates an object that looks up in `peers` whether an address has sent the ring's cluster label. `isShared` returns
- * true if another ring may use the same cluster label at an address. For such an address, the label proves nothing.
- */
+/** `isShared` returns true if another ring may use the same label at an address, where the label proves nothing. */
 export function createLabelProofs(peers: PeerTable, isShared: (address: string) => boolean | undefined): LabelProofs {
   const found = new BoundedTable<PeerHandle>(PROVEN_KEPT);
   const find = (address: string): PeerHandle | undefined => {

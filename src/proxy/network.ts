@@ -8,10 +8,7 @@ import { numericLookup } from './addresses.ts';
 import type { Endpoint } from './contract.ts';
 
 export interface Network {
-  /**
-   * The namespace's file descriptor. The engine thread, which forwards the gossip, needs it. Undefined for this
-   * process's own namespace.
-   */
+  /** The namespace's file descriptor, for the engine thread. Undefined for this process's own namespace. */
   readonly namespace: number | undefined;
   /**
    * Runs `work`, which must be synchronous, in the namespace. Any sockets, files under /proc/thread-self/net and child

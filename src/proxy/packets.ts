@@ -102,10 +102,7 @@ export function passedPacket({ header, memory, at, length, prefixed }: PacketGat
   return prefixed ? Buffer.concat([header, body]) : body;
 }
 
-/**
- * Implements PacketGate. The code that evaluates a packet needs a SeenFrame that describes the packet. The gate itself
- * serves as that SeenFrame, which avoids allocating an object for each packet.
- */
+/** The gate itself serves as the SeenFrame of its current packet, which saves an allocation for each packet. */
 class Gate implements PacketGate, SeenFrame {
   memory: Uint8Array = NO_BYTES;
   at = 0;
@@ -194,7 +191,6 @@ class Gate implements PacketGate, SeenFrame {
     return this.direction === 'outbound' && this.#payload.stripBroadcasts();
   }
 
-  /** Parses the label header, and sets `state` accordingly. */
   #readLabel(memory: Uint8Array, at: number, end: number): void {
     this.#packet = memory;
     this.#packetAt = at;
@@ -224,10 +220,7 @@ class Gate implements PacketGate, SeenFrame {
     return isSealedLabel(this.#context, this.direction, label) && looksEncrypted(this.#packet.subarray(bodyAt, end));
   }
 
-  /**
-   * Whether the fence must check that the member is still at the destination address before it sends an allowed packet.
-   * The check is needed if the packet carries broadcasts and the address has not been checked recently.
-   */
+  /** Whether an allowed packet needs a presence check (pending-frames.ts) before it is sent. */
   #asksFirst({ isObserved }: Ruling, nowMs: number): boolean {
     return (
       !isObserved &&
@@ -238,8 +231,7 @@ class Gate implements PacketGate, SeenFrame {
   }
 
   /**
-   * Before the fence sends broadcasts, it checks that the member is still at the destination address. This method
-   * handles a packet that cannot wait for that check any longer. Returns whether to send anything now.
+   * Handles a packet that cannot wait for the presence check any longer. Returns whether to send anything now.
    *
    * The whole packet is normally sent. But if the member has not answered the last check yet:
    * - An urgent packet is reduced to the messages that failure detection needs (VITAL).
@@ -263,10 +255,7 @@ class Gate implements PacketGate, SeenFrame {
     return true;
   }
 
-  /**
-   * Queues the packet until its peer has been looked up, and returns whether it was queued. If `mayHaveLeft` is true,
-   * the lookup checks that the member is still at the packet's destination address.
-   */
+  /** Queues the packet until its peer has been looked up, if possible. `mayHaveLeft` asks for a presence check. */
   #waits(keep: Keep, mayHaveLeft = false): boolean {
     let again: (() => void) | undefined;
     const isReal = this.handshake || this.peer.known(this.#context).sentTo(this.#context.now());
@@ -450,9 +439,7 @@ export class PacketPayload {
     return this.#opened === undefined && mayBeSealed(this.#context, this.body());
   }
 
-  /**
-   * Whether the packet is a fence's own ping. An encrypted ping is recognised only if it has already been decrypted.
-   */
+  /** Whether the packet is a fence's own ping. An encrypted one is recognised only once it is decrypted. */
   isProbe(): boolean {
     const opened = this.#opened;
     return opened === undefined ? isFencePing(this.#memory, this.#at, this.#end) : isFencePing(opened.plain);
@@ -522,9 +509,7 @@ export class PacketPayload {
     return this.#walked ?? finish(this.decode());
   }
 
-  /**
-   * Whether `rewrite` may change the body: there are keys, quarantine is on, or only part of the packet is to be sent.
-   */
+  /** Whether `rewrite` may change the body. */
   mayChange(): boolean {
     const { payload } = this.#context;
     if (payload.quarantine() !== undefined || this.#part !== 'all') return true;

@@ -26,10 +26,7 @@ export const WAITING_MAX = 4_096;
 export const WAITING_PER_PEER_MAX = 64;
 /** The share of the queue that peers with a possibly spoofed address may use. */
 const UNREACHED_SHARE = 0.5;
-/**
- * The rate limits on lookups. REACHED applies to peers whose address is known not to be spoofed, and UNREACHED applies
- * to all other peers.
- */
+/** The rate limits on lookups, for peers whose address is known to be real and for all others. */
 const REACHED_BURST = 100;
 const REACHED_PER_SECOND = 50;
 const UNREACHED_BURST = 40;
@@ -56,16 +53,10 @@ export const PRESENCE_WAIT_MS = 10_000;
  * broadcasts that need a check.
  */
 export const PROBE_WAIT_MS = 50;
-/**
- * The queue remembers the last lookup of up to this many peers. Beyond that it evicts the oldest entry, and the evicted
- * peer may be looked up again.
- */
+/** The most lookups that are remembered. A peer whose lookup was evicted may be looked up again. */
 const REMEMBERED_MAX = 4_096;
 
-/**
- * Whether the fence has any way to look up a peer. That is the case if the allowlist has DNS names or pods, or if the
- * fence can verify a member by sending a ping that contains the member's name.
- */
+/** Whether the fence has any way to look up a peer. */
 export function canAsk({ byListing, asksMembers }: Pick<AdmissionRules, 'byListing' | 'asksMembers'>): boolean {
   return byListing || asksMembers;
 }
@@ -140,10 +131,7 @@ export class PendingFramesQueue implements PendingFrames {
   };
   /** The queued frames, in order of arrival. */
   #waiting: Waiting[] = [];
-  /**
-   * When the first queued frame times out. The value is cached, because the engine thread reads it in every iteration
-   * of its loop.
-   */
+  /** When the first queued frame times out. Cached, because the engine thread reads it in every turn. */
   #nextEndMs = Number.POSITIVE_INFINITY;
   readonly #ofPeer = new Map<string, number>();
   readonly #used = { frames: 0, bytes: 0, unreachedFrames: 0, unreachedBytes: 0 };
@@ -187,9 +175,8 @@ export class PendingFramesQueue implements PendingFrames {
       asked.isAnswered = true;
       if (asked.openUntilMs <= nowMs) continue;
       asked.openUntilMs = nowMs;
-      // A `presence` lookup confirms that a member still has its address. If the process is busy, the reply may already
-      // be old when the process reads it. So the result expires a fixed time after the lookup started, not after it
-      // ended.
+      // If the process is busy, the reply to a presence check may already be old when it is read. So that result
+      // expires a fixed time after the lookup started, not after it ended.
       asked.restsUntilMs = asked.about === 'presence' ? asked.atMs + PRESENCE_VALID_MS : nowMs + ASK_AGAIN_MS;
     }
     // A frame with `question` 0 has no lookup. It was only waiting for the fence to determine its initial stage.

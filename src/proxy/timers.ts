@@ -1,7 +1,6 @@
 /**
- * Timers for the code that forwards gossip. The main thread drives them with a Node.js timer. The engine thread, which
- * forwards gossip in its own loop (loop.ts), blocks in the kernel, so Node.js timers never fire there. That loop
- * therefore runs the timers itself.
+ * Timers for the code that forwards gossip. The main thread drives them with a Node.js timer. The engine thread blocks
+ * in the kernel, so its loop (loop.ts) runs them itself.
  */
 import { LinkedList, type Listed } from './collections.ts';
 
@@ -20,9 +19,7 @@ export interface Timers {
 export interface TimerQueue extends Timers {
   /** Returns when `run` must be called next, or undefined if no timer is set. */
   nextMs(): number | undefined;
-  /**
-   * Fires the timers that are due at `nowMs`. If one throws, the error propagates and that timer does not fire again.
-   */
+  /** Fires the timers that are due. If one throws, the error propagates and that timer does not fire again. */
   run(nowMs: number): void;
 }
 

@@ -19,10 +19,7 @@ export interface Cidr {
  */
 export interface AdmissionRules {
   readonly cidrs: readonly Cidr[];
-  /**
-   * Whether DNS names are configured. An empty `dns` list is ambiguous without this flag. If the flag is true, the
-   * empty list matches no peer. If it is false, there is no DNS rule.
-   */
+  /** Whether DNS names are configured. If so, an empty `dns` list matches no peer. */
   readonly byListing: boolean;
   /**
    * The addresses in the last successful DNS responses. An address that disappears from DNS stays here for a grace
@@ -31,10 +28,7 @@ export interface AdmissionRules {
   readonly dns: readonly string[];
   /** Whether name patterns are configured. */
   readonly byName: boolean;
-  /**
-   * Addresses at which no alive member has an allowed name. Each address has at least one alive member, and none of
-   * those members matches a configured name pattern.
-   */
+  /** Addresses that have alive members, none of which matches a configured name pattern. */
   readonly misnamed: readonly string[];
   /**
    * Addresses that several members share (NAT, a host network). If one member sends another ring's cluster label from
@@ -71,10 +65,7 @@ export const NO_ADMISSION_RULES: AdmissionRules = {
 
 /** Checks addresses against the allowlist. An address may be in any notation, and IPv4-mapped IPv6 counts as IPv4. */
 export interface Admission {
-  /**
-   * Identifies this version of the rules within the thread. A caller that caches a result also stores the revision, so
-   * that it can detect when the rules have changed.
-   */
+  /** Identifies this version of the rules within the thread, for callers that cache a result. */
   readonly revision: number;
   /** False if no rule is configured. Every peer is then allowed, and callers warn about that. */
   readonly hasRules: boolean;
@@ -96,10 +87,7 @@ export interface Admission {
   readonly services: readonly RingService[];
 }
 
-/**
- * Verdicts are cached by address, because there may be thousands of CIDRs to check. This is the maximum number of
- * addresses in the cache.
- */
+/** Verdicts are cached by address, because there may be thousands of CIDRs to check. */
 const VERDICTS_MAX = 1_024;
 
 let revisions = 0;
@@ -241,15 +229,11 @@ export interface IdentityRules {
 
 export const NO_IDENTITY_RULES: IdentityRules = { cidrs: [], names: [] };
 
-/** Which kind of rule a member violates. */
 export type Outside = 'address' | 'name';
 
 export interface Identity {
   readonly hasRules: boolean;
-  /**
-   * Returns the rule that a member with this name and address violates, or undefined if it satisfies all configured
-   * rules.
-   */
+  /** Returns the rule that the member violates, if any. */
   outside(name: string, address: string): Outside | undefined;
   outsideAddress(address: string): boolean;
   outsideName(name: string): boolean;
@@ -314,7 +298,6 @@ interface OwnerFacts {
   readonly answered: boolean;
   /** Whether our cluster label has arrived from the address since the member at that address stopped responding. */
   readonly showedLabel: boolean;
-  /** How long the member has been silent. */
   readonly silentMs: number;
   /**
    * Whether the address is on the allowlist now. An address that has disappeared from DNS does not count, although it

@@ -79,15 +79,11 @@ export const COUNTER_BYTES = SIZE * Float64Array.BYTES_PER_ELEMENT;
 /** The methods that increment the counters in one buffer. Only one thread may use them. */
 export interface Counters {
   /**
-   * Counts a frame by incrementing the counters that `frameCells` selected for it. They record whether the frame was
-   * rejected and why, what later stages would do, and whether the peer has stopped sending the cluster label.
-   * `passedBytes` is 0 for a rejected frame. This method allocates nothing.
+   * Counts a frame in the cells that `frameCells` selected. `passedBytes` is 0 for a rejected frame. This method
+   * allocates nothing.
    */
   counted(cells: FrameCells, passedBytes: number): void;
-  /**
-   * Counts a frame as one that later stages would reject. Use this method if the fence finds that out only after it has
-   * called `counted` for the frame.
-   */
+  /** Counts a frame that later stages would reject, if the fence finds that out only after `counted`. */
   wouldReject(where: TrafficClass, wouldReject: Decision['wouldReject']): void;
   /** Counts bytes of an allowed frame. `count` is their size as received, before the fence changes the frame. */
   bytes(where: TrafficClass, count: number): void;
@@ -103,7 +99,6 @@ export interface Counters {
    * arrives.
    */
   forwarded(direction: Direction, kind: Kind, seconds: number, count?: number): void;
-  /** Counts an attempt to decrypt a frame. */
   sealed(direction: Direction, kind: Kind, outcome: SealOutcome): void;
   /**
    * Counts a frame that the fence re-encrypted. This happens if the receiver needs different associated data, or if
@@ -125,7 +120,6 @@ export interface FrameCells {
   readonly counts: Int32Array;
 }
 
-/** Returns the positions of the counters to increment for a frame with this decision. */
 export function frameCells(where: TrafficClass, state: FrameState, decision: Decision): FrameCells {
   const { verdict, reason, wouldReject, wouldStrand, fallback } = decision;
   const counts = Int32Array.of(
@@ -225,10 +219,7 @@ type FrameRow = TrafficClass & { readonly labelState: LabelState; readonly verdi
 type RejectedRow = TrafficClass & { readonly reason: RejectReason };
 type WouldRejectRow = RejectedRow & { readonly stage: Stage };
 
-/**
- * The counters of one metric. `rows` holds the metric labels of each counter, and never changes. `values[i]` is the
- * value of the counter with the labels `rows[i]`.
- */
+/** The counters of one metric. `values[i]` has the labels `rows[i]`, which never change. */
 export interface Counts<Row> {
   readonly rows: readonly Row[];
   readonly values: Float64Array;
@@ -264,9 +255,7 @@ export interface CounterReading {
   readonly quarantined: { readonly stripped: number; readonly dropped: number };
 }
 
-/**
- * Creates the metric labels of every counter, grouped by metric. They have the same order as the counters in a buffer.
- */
+/** Creates the metric labels of every counter, in the order of a buffer. */
 function createRows() {
   const ways: Way[] = DIRECTIONS.flatMap((direction) => KINDS.map((kind) => ({ direction, kind })));
   const classes: TrafficClass[] = DIRECTIONS.flatMap((direction) =>
@@ -288,9 +277,7 @@ function createRows() {
   };
 }
 
-/**
- * The metric labels of every counter. They are created on the first read, because there are thousands of combinations.
- */
+/** Created on the first read, because there are thousands of combinations. */
 let rowsOfAll: ReturnType<typeof createRows> | undefined;
 
 /** Adds the counters in `buffers` to `sum`, which has the same layout. */

@@ -48,9 +48,7 @@ export function labelStateOf(state: FrameState): LabelState {
 export interface FrameFacts {
   readonly direction: Direction;
   readonly state: FrameState;
-  /**
-   * The exploit that the shield (shield.ts) found in the frame. The shield scans only frames that pass the label check.
-   */
+  /** Set by the shield (shield.ts), which scans only frames that pass the label check. */
   readonly exploit?: ShieldReason | undefined;
 }
 
@@ -120,17 +118,14 @@ export interface PolicySettings extends AppModes, LabelDoubts {
   readonly unterminatedTls: 'pass' | 'reject';
   /** Whether frames that are known to crash or exhaust receivers are rejected at `accept` or higher. */
   readonly shield: boolean;
-  /**
-   * The size limits of the exploit filter (shield.ts), as of the last reload of the settings. If undefined, the data
-   * path uses the limits that it was started with.
-   */
+  /** The limits as of the last reload. If undefined, the data path uses those that it was started with. */
   readonly shieldLimits?: StreamShieldLimits;
 }
 
-/** The policy settings, and the precomputed decision for every combination of Facts and PeerView. Immutable. */
+/** The policy settings, and the precomputed decision for every combination of FrameFacts and PeerView. Immutable. */
 export interface Snapshot {
   readonly settings: PolicySettings;
-  /** The decisions. `tableIndex` computes the position of the decision for a given frame and peer. */
+  /** Indexed by `tableIndex`. */
   readonly table: readonly Decision[];
   /**
    * The cluster label that the app itself uses, and its encoded header. Set while the fence replaces that label with
@@ -166,10 +161,7 @@ function tableIndex(
  */
 const tables = new Map<string, Snapshot['table']>();
 
-/**
- * Precomputes the decision for every kind of frame and peer. Snapshots share one table of decisions if their settings
- * differ only in the values of the cluster labels or in the limits.
- */
+/** Snapshots share one table if their settings differ only in the values of the labels or in the limits. */
 export function createSnapshot(settings: PolicySettings): Snapshot {
   const { stage, takes, wire, appLabel, secondLabel, isLabelShared = false, unterminatedTls, shield } = settings;
   const labels = `${appLabel !== undefined} ${secondLabel !== undefined} ${isLabelShared} ${settings.needsListing === true}`;
@@ -204,10 +196,7 @@ function tableOf(settings: PolicySettings): readonly Decision[] {
   return Object.freeze(table);
 }
 
-/**
- * Returns one shared object for equal decisions. A table has thousands of entries, but only a few dozen different
- * decisions.
- */
+/** Returns one object for equal decisions. A table has thousands of entries, but only a few dozen differ. */
 function shareDecision(decision: Decision, shared: Map<string, Decision>): Decision {
   const { reason, rewrite, wouldReject, wouldStrand, fallback } = decision;
   let key = `${reason} ${rewrite} ${fallback} ${wouldStrand}`;
@@ -243,10 +232,6 @@ type StageVerdict =
 
 const UNCHANGED: StageVerdict = { verdict: 'pass', rewrite: 'keep' };
 
-/**
- * Returns what one stage does with a frame. Checks the cluster label and the peer first, and then whether the frame
- * contains an exploit.
- */
 export function verdictAt(stage: Stage, facts: FrameFacts, view: PeerView, settings: PolicySettings): StageVerdict {
   if (stage === 'observe') return UNCHANGED;
   const byLabel = labelVerdict(stage, facts, view, settings);
@@ -287,10 +272,6 @@ function admissionVerdict(view: PeerView, rewrite: Rewrite): StageVerdict {
   return view.admitted ? { verdict: 'pass', rewrite } : { verdict: 'reject', reason: 'peer_not_admitted' };
 }
 
-/**
- * The app may send to a peer that is on the allowlist, or that recently sent our label. The exception is a peer at an
- * address that may have been reassigned.
- */
 function outboundVerdict(view: PeerView, rewrite: Rewrite): StageVerdict {
   if (view.newOwner) return { verdict: 'reject', reason: 'peer_changed' };
   return view.proven ? { verdict: 'pass', rewrite } : admissionVerdict(view, rewrite);

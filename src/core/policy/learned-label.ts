@@ -1,8 +1,4 @@
-/**
- * A fence can learn which cluster label its app uses. These pure functions derive two things from the learned label.
- * One is the label modes, which say what the app sends and accepts. The other is whether the fence replaces the app's
- * label with the ring's.
- */
+/** Derives the label modes from the cluster label that a fence has learned for its app. */
 import { sameBytes } from '../protocol/label.ts';
 import type { LabelMode, LabelModes, Stage } from './stage.ts';
 
@@ -12,10 +8,7 @@ export interface LearnedLabel {
    * uses no label.
    */
   readonly label: Uint8Array;
-  /**
-   * What the members without a fence send: `own` if their frames carry the cluster label, `none` if they are
-   * unlabelled.
-   */
+  /** Whether the members without a fence send the cluster label. */
   readonly wire: LabelMode;
   /**
    * Whether the app also accepts other cluster labels. Even if it does, the fence puts the app's own label on the

@@ -20,10 +20,7 @@ export interface PodEndpoint {
   readonly port: number;
 }
 
-/**
- * One ClusterIP and TCP port of a Service that forwards to the gossip port of one ring's pods. A RingService can be
- * copied with `structuredClone`.
- */
+/** One ClusterIP and TCP port of a Service that forwards to the gossip port of one ring's pods. Plain data. */
 export interface RingService {
   /** The namespace and name, such as "default/tempo-gossip". */
   readonly name: string;

@@ -58,10 +58,7 @@ interface CompressedLayer {
 
 /** The state that is kept while one packet is scanned. Some fields describe only the current message. */
 interface Scan {
-  /**
-   * A packet can make the app send to other addresses. The caller supplies this function to check those addresses.
-   * Undefined before the first scan.
-   */
+  /** Undefined before the first scan. */
   mayReach: MayReach | undefined;
   datagram: boolean;
   expandedLeft: number;
@@ -73,16 +70,10 @@ interface Scan {
   watches: Uint8Array;
   /** Whether the current alive message has a Vsn field. */
   versions: boolean;
-  /**
-   * `targetAt` is the offset of an indirect ping's Target field, or -1 if the field is absent. `port` is the value of
-   * the Port field.
-   */
+  /** The offset of an indirect ping's Target field, or -1 if it is absent, and the value of its Port field. */
   targetAt: number;
   port: number;
-  /**
-   * `bufAt` and `bufEnd` are the start and end offsets of the data in a compress message's Buf field. `algorithm` is
-   * the value of the Algo field, or NaN if that value is not a number.
-   */
+  /** The range of a compress message's Buf field, and its Algo field, which is NaN if it is not a number. */
   bufAt: number;
   bufEnd: number;
   algorithm: number;
@@ -281,10 +272,7 @@ function visitCompress(
   return undefined;
 }
 
-/**
- * The return value with which a field check ends the scan. The check stores the exploit that it found in
- * `scan.exploit`.
- */
+/** A field check returns this to end the scan, and stores what it found in `scan.exploit`. */
 const STOP = SCAN.lowest - 1;
 
 function stop(exploit: ShieldReason | undefined, scan: Scan): number {
@@ -335,7 +323,6 @@ function visitField(field: number, bytes: Uint8Array, at: number, end: number, s
 /** Describes which fields of a message type are checked for exploits, and how. */
 interface Body {
   readonly schema: Schema;
-  /** Tells the msgpack scanner to visit only the fields that need a check. */
   readonly plan: ScanPlan;
   /** Says which check to apply to each field. Each entry is one of the constants in WATCH. */
   readonly watches: Uint8Array;
@@ -407,10 +394,7 @@ function exploitInIncarnation(incarnation: number): ShieldReason | undefined {
   return incarnation > INCARNATION_MAX ? 'shield_bad_incarnation' : undefined;
 }
 
-/**
- * Maps a scan's result (msgpack-scan.ts) to an exploit. Returns undefined for a struct that is valid, truncated or
- * unreadable.
- */
+/** Maps a scan's result (msgpack-scan.ts) to an exploit. A valid, truncated or unreadable struct is none. */
 function exploitInScan(code: number): ShieldReason | undefined {
   if (code === SCAN.claim || code === SCAN.entries) return 'shield_bad_length';
   if (code === SCAN.depth) return 'shield_bomb';

@@ -3,10 +3,7 @@
 export interface Source {
   /** `dns` is a DNS name from the setting `admit.dns`. `pods` is a list of pods from the Kubernetes API server. */
   readonly kind: 'dns' | 'pods';
-  /**
-   * For `dns`, the DNS name. For `pods`, the ring's name if the fence runs in a gateway, or the selector if the fence
-   * runs as a sidecar.
-   */
+  /** The DNS name. For `pods`, the ring's name at a gateway, or the selector in a sidecar. */
   readonly name: string;
   /** Set for a DNS name at a gateway, whose own hosts file and search list are not the app's. */
   readonly pod?: PodResolver;
@@ -28,10 +25,7 @@ export function sourceText({ kind, name }: Source): string {
   return kind === 'pods' ? `pods of ${name}` : name;
 }
 
-/**
- * Where a fence gets the addresses of its ring's members: from DNS, from a list of pods, or from both. The wording of
- * messages depends on this.
- */
+/** Which kinds of source a fence has. The wording of messages depends on this. */
 export type Listing = 'dns' | 'pods' | 'both';
 
 export function listingOf(sources: readonly Source[]): Listing {

@@ -1,7 +1,4 @@
-/**
- * Defines the stages of a rollout and the label modes. A label mode says whether frames carry the ring's cluster label
- * or no label.
- */
+/** The stages of a rollout, and the label modes. */
 
 /** In the order of a rollout. */
 export const STAGES = ['observe', 'accept', 'label', 'enforce'] as const;
@@ -30,9 +27,7 @@ export const TAKES = ['none', 'own', 'any'] as const;
 export type Takes = (typeof TAKES)[number];
 
 export interface LabelModes {
-  /** Whether the app sends its frames with or without the cluster label. */
   readonly sends: LabelMode;
-  /** Whether the app accepts labelled frames, unlabelled frames or both. */
   readonly takes: Takes;
   /**
    * Whether the members that have no fence currently send the cluster label. At `accept`, the fence sends the label
@@ -57,10 +52,7 @@ export function whyNotObserve(labelModes: LabelModes): string | undefined {
   return `observe is not possible: the fence must add or strip the cluster label, and it does neither at observe. The app and the unfenced members use the label differently, according to these settings: app.sends: ${sends}, app.takes: ${takes}, wire: ${wire}`;
 }
 
-/**
- * Returns `own` if a fence at `stage` sends the cluster label to its peers, or `none` if it sends no label. At
- * `accept`, the fence does the same as the members that have no fence (`wire`).
- */
+/** What a fence at `stage` sends to its peers. */
 export function wireLabelMode(stage: Exclude<Stage, 'observe'>, wire: LabelMode): LabelMode {
   return stage === 'accept' ? wire : 'own';
 }

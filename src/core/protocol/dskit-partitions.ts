@@ -9,10 +9,7 @@ import { RING_DESC_MAX_BYTES, RING_ENTRIES_MAX } from './limits.ts';
 import { failed, type Parsed } from './reason.ts';
 import type { Work } from './work.ts';
 
-/**
- * The codec name for a KV pair that holds a partition ring. The value is a Snappy-compressed protobuf
- * `PartitionRingDesc`.
- */
+/** The codec of a KV pair that holds a partition ring: a Snappy-compressed protobuf `PartitionRingDesc`. */
 export const PARTITION_RING_CODEC = 'partitionRingDesc';
 
 /** `PartitionState`, by number. The JSON of dskit's /memberlist page has the same numbers. */
@@ -78,10 +75,7 @@ export function* decodePartitionRing(
   return reader.failure ?? { ok: true, value: { partitions: [...partitions.values()], owners: [...owners.values()] } };
 }
 
-/**
- * Reads the map entry at the cursor of `desc`. The entry may lack its key or its value. If the entry is malformed, this
- * sets `desc.failure`.
- */
+/** Reads the current map entry, which may lack its key or its value. Sets `desc.failure` if it is malformed. */
 function readPartition(desc: ProtoReader): Partition {
   const entry = desc.entry('number', 'bytes');
   let id = 0;
@@ -94,9 +88,7 @@ function readPartition(desc: ProtoReader): Partition {
   return { id, ...value };
 }
 
-/**
- * dskit drops a partition ring if any of its fields is malformed. So this also checks the fields that we do not use.
- */
+/** dskit drops a partition ring in which any field is malformed, so unused fields are checked too. */
 function readPartitionDesc(entry: ProtoReader): Omit<Partition, 'id'> {
   const reader = entry.message();
   let state: PartitionState = 'unknown';

@@ -86,9 +86,7 @@ export interface KvReader {
   end(): KvResult;
 }
 
-/**
- * Calls `onPair` with each complete pair, which it may keep. Pairs over `maxPairBytes` are skipped and counted.
- */
+/** Calls `onPair` with each complete pair, which it may keep. Pairs over `maxPairBytes` are skipped. */
 export function createKvReader(onPair: (pair: KvPair) => void, maxPairBytes = KV_PAIR_MAX_BYTES): KvReader {
   /** The start of an incomplete pair. */
   let held = new ByteQueue();
@@ -159,9 +157,7 @@ export const RING_CODEC = 'ringDesc';
 export const INSTANCE_STATES = ['ACTIVE', 'LEAVING', 'PENDING', 'JOINING', 'LEFT'] as const;
 
 export interface RingInstance {
-  /**
-   * The instance's key in the hash ring's map of instances. Since 2023, dskit also repeats the ID in the map's value.
-   */
+  /** The key in the hash ring's map of instances. Since 2023, dskit repeats it in the map's value. */
   readonly id: string;
   /** `host:port` as the instance wrote it. */
   readonly address: string;
@@ -217,10 +213,7 @@ const ZERO_INSTANCE: RingInstance = {
   tokens: 0,
 };
 
-/**
- * Reads the map entry at the cursor of `desc`. The entry may lack its key or its value. If the entry cannot be read,
- * this sets `desc.failure` and returns undefined.
- */
+/** Reads the current map entry, which may lack its key or its value. Sets `desc.failure` if it is malformed. */
 function readInstance(desc: ProtoReader, countsTokens: boolean): RingInstance | undefined {
   const entry = desc.entry('bytes', 'bytes');
   let id = '';

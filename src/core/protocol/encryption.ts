@@ -50,9 +50,7 @@ interface Key {
   readonly cipher: (typeof CIPHER_OF_KEY_BYTES)[keyof typeof CIPHER_OF_KEY_BYTES];
 }
 
-/**
- * The gossip keys, preferred key first. They are in a private field, so that they never appear in logs, JSON or copies.
- */
+/** The gossip keys, preferred key first. The field is private, so they never appear in logs, JSON or copies. */
 class PrivateKeyring {
   readonly #keys: readonly Key[];
 
@@ -71,10 +69,7 @@ class PrivateKeyring {
     return this.#keys.length;
   }
 
-  /**
-   * Decrypts with one key, and returns the plaintext including its padding. Returns undefined if the key or the
-   * associated data is wrong.
-   */
+  /** Returns the plaintext with its padding, or undefined if the key or the associated data is wrong. */
   *open(index: number, sealed: Uint8Array, aad: Uint8Array): Work<Uint8Array | undefined> {
     const { secret, cipher } = this.#at(index);
     const tagAt = sealed.length - TAG_BYTES;
@@ -177,10 +172,7 @@ export function openSealedPacketInSteps(
 
 export const openSealedPacket = atOnce(openSealedPacketInSteps);
 
-/**
- * Encrypts a packet as a member would, into a new buffer. Throws a RangeError if the keyring has no key at position
- * `key`.
- */
+/** Encrypts a packet as a member would, into a new buffer. Throws a RangeError if the keyring lacks `key`. */
 export function sealPacketInSteps(
   keyring: Keyring,
   plain: Uint8Array,

@@ -61,10 +61,7 @@ export const PACKET_DEPTH_MAX = 8;
  */
 export const PACKET_MESSAGES_MAX = 16_384;
 
-/**
- * The maximum total size of all compressed messages in one packet, after decompression. It equals the size of dskit's
- * largest packet.
- */
+/** The maximum total decompressed size of one packet. It equals the size of dskit's largest packet. */
 export const PACKET_EXPANDED_MAX_BYTES = 10 * 1024 * 1024;
 
 /**

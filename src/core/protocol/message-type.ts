@@ -1,6 +1,4 @@
-/**
- * The first byte of every message and wrapping layer (memberlist net.go `messageType`). Add new values only at the end.
- */
+/** The first byte of every message and wrapping layer (memberlist net.go `messageType`). Only append. */
 export const MESSAGE_TYPE = {
   ping: 0,
   indirectPing: 1,

@@ -128,9 +128,7 @@ export function decodeCompound(message: Uint8Array): Parsed<Compound> {
   return { ok: true, value: { parts, truncated: count - parts.length } };
 }
 
-/**
- * Returns the size of a compound message with these parts. A sender compares this size with its maximum packet size.
- */
+/** Returns the size of a compound message with these parts. */
 export function compoundBytes(parts: readonly Uint8Array[]): number {
   return parts.reduce((sum, part) => sum + 2 + part.length, 2);
 }

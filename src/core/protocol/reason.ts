@@ -1,6 +1,4 @@
-/**
- * The result type of all decoders, and their failure reasons. A decoder returns a value or a reason, and never throws.
- */
+/** The result type of all decoders, which never throw, and their failure reasons. */
 
 /**
  * What a decoder returns. The reason is a MalformedReason for the headers in front of a message, and a CodecReason for

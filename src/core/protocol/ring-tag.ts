@@ -24,9 +24,8 @@ export function ringTagOf(ring: string): number {
 }
 
 /**
- * Returns the tag that a member advertises instead of its ring's tag while the kernel forwards its connections
- * directly, bypassing the fence (the kernel path). The result is even and every ring's tag is a prime, so it never
- * equals another ring's tag.
+ * Returns the tag that a member advertises instead of its ring's tag while its kernel path is open. The result is even
+ * and every ring's tag is a prime, so it never equals another ring's tag.
  */
 export function kernelPathTagOf(ringTag: number): number {
   return ringTag - 1;

@@ -188,7 +188,6 @@ class LayeredReader implements StreamReader {
 
 type MessagePhase = 'type' | 'header' | 'rows' | 'body' | 'done';
 
-/** Maps the scanner's error codes to failure reasons. */
 const REASON_OF_SCAN: Readonly<Record<number, CodecReason>> = {
   [SCAN.truncated]: 'truncated',
   [SCAN.invalid]: 'field_type',
@@ -439,7 +438,6 @@ class CompressReader {
     return this.#failure;
   }
 
-  /** The struct is complete. */
   get done(): boolean {
     return this.#phase === 'done';
   }

@@ -76,10 +76,7 @@ export interface FloodFilter {
    * From 0 to SAMPLE_MAX.
    */
   readonly samplePerThousand: number;
-  /**
-   * Whether to pass everything that arrives on the loopback interface. In transparent mode that is the app's own
-   * traffic.
-   */
+  /** Whether to pass everything that arrives on lo. In transparent mode that is the app's own traffic. */
   readonly loopbackPasses: boolean;
 }
 
@@ -187,10 +184,7 @@ function keysOf(sources: readonly Uint8Array[], family: 4 | 6): Key[] {
 /** The offset of the last word of the source address. */
 const LAST_WORD = { 4: IPV4_SOURCE, 6: IPV6_SOURCE + 12 } as const;
 
-/**
- * What the filter does with a packet if the search finds its source address. All other packets get the opposite
- * verdict.
- */
+/** What happens to a packet whose source address the search finds. All others get the opposite verdict. */
 type Verdict = 'drop' | 'let in';
 
 function addVerdict(program: BpfProgram, verdict: Verdict): void {
@@ -246,9 +240,7 @@ function addLeaf(program: BpfProgram, keys: readonly Key[], found: Verdict): voi
   addVerdict(program, found === 'drop' ? 'let in' : 'drop');
 }
 
-/**
- * Adds instructions that pass packets from any of `networks` or `addresses`, and jump to `drop` for all other packets.
- */
+/** Passes packets from any of `networks` or `addresses`, and jumps to `drop` for all others. */
 function addAdmitted(program: BpfProgram, networks: readonly IpNetwork[], addresses: readonly Uint8Array[]): void {
   if (!fitsFilter(addresses)) throw new RangeError(`${addresses.length} addresses`);
   if (networks.length > NETWORKS_MAX) throw new RangeError(`${networks.length} networks`);
@@ -262,10 +254,7 @@ function addAdmitted(program: BpfProgram, networks: readonly IpNetwork[], addres
   }
 }
 
-/**
- * Adds instructions that compare the source address with the network. They compare only the 32-bit words that the
- * prefix covers, starting at word `first`.
- */
+/** Compares the source address with the network: the words that the prefix covers, starting at word `first`. */
 function addNetwork(program: BpfProgram, { address, prefix }: IpNetwork, first: number): void {
   const bytes = Buffer.from(address);
   const source = first === 0 ? IPV6_SOURCE : IPV4_SOURCE - 12;

@@ -171,10 +171,7 @@ export class FloodGuard {
     if (this.#meter.active) this.#renew('the new rules no longer filter packets by cluster label');
   }
 
-  /**
-   * Stops watching for floods, and counts the sockets' drops one last time. Must be called before the sockets are
-   * closed.
-   */
+  /** Counts the sockets' drops one last time, so call it before they are closed. */
   stop(): void {
     this.#timer?.clear();
     this.#endBurst();
@@ -347,10 +344,7 @@ export class FloodGuard {
     return (this.#options.overflows ?? udpOverflows)() ?? 0;
   }
 
-  /**
-   * Returns the number of foreign packets so far. It is the sum of the packets that the fence rejected and the packets
-   * that its sockets dropped while they had a filter.
-   */
+  /** Returns the number of foreign packets so far. */
   #foreignPackets(): number {
     return this.#rejected() + this.#dropped;
   }

@@ -22,10 +22,7 @@ export interface ReceivedDatagram {
 export const IPV4_SOURCE = NETWORK_AT + 12;
 export const IPV6_SOURCE = NETWORK_AT + 8;
 
-/**
- * The value that a BPF load instruction returns if it reads outside the packet. The program then ends, and the packet
- * is dropped.
- */
+/** The result of a load outside the packet. The program then ends, and the packet is dropped. */
 const BEYOND = -1;
 
 /**

@@ -105,9 +105,7 @@ export function udpOverflows(read: (file: string) => string = readOrEmpty): numb
   return v4 + Number(v6 ?? 0);
 }
 
-/**
- * Returns RcvbufErrors from the text of /proc/net/snmp, which has two `Udp:` lines: one with names and one with values.
- */
+/** Returns RcvbufErrors from /proc/net/snmp, which has one `Udp:` line with names and one with values. */
 function overflowsOf(table: string): number | undefined {
   const [names = [], values = []] = table
     .split('\n')

@@ -18,17 +18,11 @@ export interface ListenGuard {
   watch(socket: UdpSocket): void;
   /** Call this each time the fence rejects traffic. */
   rejected(rejection: Rejection): void;
-  /**
-   * Call this when the fence's filtering rules change. After the call returns, the socket filter drops no packet that
-   * the new rules allow.
-   */
+  /** Call this when the rules change. Afterwards, the filter drops no packet that the new rules allow. */
   takeRules(): void;
   /** Whether the kernel is currently dropping foreign packets. Undefined if filtering is unavailable. */
   active(): boolean | undefined;
-  /**
-   * Stops the flood protection, and counts the kernel's packet drops one last time. Call this before closing the
-   * sockets.
-   */
+  /** Counts the kernel's drops one last time, so call it before closing the sockets. */
   stop(): void;
 }
 

@@ -5,9 +5,7 @@
 
 /** The shortest interval over which a rate is meaningful. */
 const SAMPLE_MIN_MS = 50;
-/**
- * The quiet period: how long the rate must stay low before a flood is over. These are its initial and maximum values.
- */
+/** The initial and maximum quiet period: how long the rate must stay low before a flood is over. */
 export const FLOOD_QUIET_MS = 5_000;
 export const QUIET_MAX_MS = 60_000;
 /** A flood that starts within this time after the previous one is assumed to be the same attack. */
@@ -47,10 +45,7 @@ export class FloodMeter {
     return this.#perSecond;
   }
 
-  /**
-   * Records that a flood has begun, without waiting for the next call of `sample`. `total` is the number of foreign
-   * packets so far.
-   */
+  /** Records that a flood has begun, without waiting for the next call of `sample`. */
   beginNow(nowMs: number, total: number): void {
     this.#measure(nowMs, total);
     this.#begin(nowMs);

@@ -48,9 +48,7 @@ export function writeSource(block: Buffer, at: number, source: FrameSource): num
   return labelAt + labelBytes;
 }
 
-/**
- * Decodes the FrameSource at offset `at`, and returns it with its end offset. The result shares no memory with `block`.
- */
+/** The result shares no memory with `block`. */
 export function readSource(block: Buffer, at: number): { readonly source: FrameSource; readonly end: number } {
   const byte = (offset: number): number => block[at + offset] ?? 0;
   const labelAt = at + HEAD_BYTES + byte(13);

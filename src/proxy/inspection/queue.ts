@@ -108,7 +108,6 @@ export function createInspectionQueue(capacity: number): SharedArrayBuffer {
   return new SharedArrayBuffer(HEAD_BYTES + capacity);
 }
 
-/** Returns typed views of a queue's memory, for the writer or the reader. */
 function viewsOf(buffer: ArrayBufferLike) {
   const capacity = buffer.byteLength - HEAD_BYTES;
   if (capacity < 4 * CHUNK_MAX_BYTES || (capacity & (capacity - 1)) !== 0) {
@@ -256,10 +255,7 @@ export function createQueueWriter(buffer: ArrayBufferLike, options: QueueWriterO
      * as skipped.
      */
     room: (bytes: number): boolean => gapForPacket(sizeOf(SOURCE_MAX_BYTES + bytes)) >= 0,
-    /**
-     * Copies the bytes of `memory` from `at` to `end` into the queue. If they do not fit, counts the packet as skipped
-     * and returns false.
-     */
+    /** Copies the packet into the queue, or counts it as skipped and returns false. */
     packet(source: FrameSource, memory: Uint8Array, at: number, end: number): boolean {
       const size = sizeOf(sourceBytes(source) + end - at);
       const gap = gapForPacket(size);
@@ -268,10 +264,7 @@ export function createQueueWriter(buffer: ArrayBufferLike, options: QueueWriterO
       finish();
       return true;
     },
-    /**
-     * Starts queueing one direction of a stream. If too many streams are open or the queue is full, counts the stream
-     * as skipped and returns undefined.
-     */
+    /** Starts queueing one direction of a stream, or counts it as skipped and returns undefined. */
     stream(source: FrameSource): StreamTap | undefined {
       const slot = slotFor(source.peer.address);
       if (slot < 0) {

@@ -131,10 +131,7 @@ export class InspectionScheduler {
     };
   }
 
-  /**
-   * Schedules inspection to run soon. Called when this thread has queued a frame, or another thread has queued an
-   * urgent frame.
-   */
+  /** Call this when this thread has queued a frame, or another thread has queued an urgent one. */
   wake(): void {
     if (this.#budgets.size > 0) this.#schedule(BUSY_INTERVAL_MS);
   }
@@ -183,9 +180,6 @@ export class InspectionScheduler {
     else this.#schedule(untilMultiple(this.#host, IDLE_INTERVAL_MS));
   }
 
-  /**
-   * Refills the time allowance and each fence's byte budget, according to the time that has passed since the last run.
-   */
   #earn(): void {
     const last = this.#last;
     this.#last = this.#clocks();

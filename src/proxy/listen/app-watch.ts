@@ -20,8 +20,8 @@ const PROBE_INTERVAL_MS = 1_000;
 const DRAIN_PROBE_INTERVAL_MS = 250;
 
 /**
- * Errors that prove that the app is gone. Other errors do not prove that. A timeout may only mean that the app is slow,
- * and running out of file descriptors is the fence's own problem.
+ * Errors that prove that the destination is gone. A timeout may only mean that the app is slow, and running out of file
+ * descriptors is the fence's own problem.
  */
 export const UNREACHABLE: ReadonlySet<string> = new Set(['ECONNREFUSED', 'EHOSTUNREACH', 'ENETUNREACH']);
 
@@ -51,9 +51,7 @@ export interface AppWatch {
   stop(): void;
 }
 
-/**
- * Keeps `health` up to date while the app is down or has never been reached. At other times real connections update it.
- */
+/** Updates `health` while the app is down or has never been reached. At other times real connections do. */
 export function watchApp(app: Endpoint, health: AppHealth): AppWatch {
   let isRefused = false;
   let stopped = false;

@@ -56,9 +56,7 @@ export class ListenPath implements DataPath {
   #appWatch: AppWatch | undefined;
   #stopped = false;
   #lastFaultMs = Number.NEGATIVE_INFINITY;
-  /**
-   * The packet that is being evaluated. `#keep` reads it from here, which avoids allocating a closure for each packet.
-   */
+  /** The packet that is being evaluated. `#keep` reads it from here, which saves a closure for each packet. */
   #arrived: Arrived | undefined;
   readonly #keep: Keep = () => {
     const arrived = this.#arrived;
@@ -210,10 +208,7 @@ export class ListenPath implements DataPath {
     return this.#guard?.active();
   }
 
-  /**
-   * Notifies the flood protection of new rules. No other code needs to be notified, because it reads the current rules
-   * for every frame.
-   */
+  /** Only the flood guard needs to be notified. All other code reads the current rules for every frame. */
   rulesChanged(): Promise<void> {
     this.#guard?.takeRules();
     return Promise.resolve();

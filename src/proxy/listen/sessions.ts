@@ -212,10 +212,7 @@ class PortSearch {
   }
 }
 
-/**
- * The cache holds up to this many peers that have no session. A peer has no session if the fence rejects its packets. A
- * peer also has no session if it only receives packets from an app in this process and sends none.
- */
+/** The most cached peers without a session: rejected ones, and those that only an app in this process sends to. */
 const IDLE_REMOTES_MAX = 1_024;
 
 export class Remote {

@@ -17,9 +17,7 @@ import { type Endpoint, StartError } from '../contract.ts';
 export const RECEIVE_BUFFER_BYTES = 8 * 1024 * 1024;
 const RECEIVE_BUFFER_MIN_BYTES = 256 * 1024;
 
-/**
- * How many ports are tried if the configured port is 0. The port that the system chooses for TCP may be taken on UDP.
- */
+/** How many ports are tried if the configured port is 0. The one chosen for TCP may be taken on UDP. */
 const PORT_TRIES_MAX = 16;
 
 const WHY: Readonly<Record<string, string>> = {

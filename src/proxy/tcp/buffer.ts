@@ -14,7 +14,6 @@ import type { FlowOf, FlowSink, RelayFlow } from './relay.ts';
 import type { StreamScan } from './scan.ts';
 import { confirmFin, type SocketOwner, type StreamSocket } from './socket.ts';
 
-/** The reason why buffering was aborted. */
 export type HoldRefusal = 'hold_timeout' | 'hold_limit' | 'shield_memory';
 
 export interface BufferSettings {
@@ -34,9 +33,7 @@ function* noWork(): Work {}
  * message, and is released when the stream ends.
  */
 export interface Held {
-  /** Signals that the buffered bytes have been written. */
   written(): void;
-  /** Signals that the stream has ended. */
   close(): void;
 }
 
@@ -199,10 +196,7 @@ export function releaseInTime<Result>(
   return { close, written: () => undefined };
 }
 
-/**
- * Receives the result of a HeldRequest. The HeldRequest makes exactly one call to this handler. That call may happen
- * before `start` returns.
- */
+/** A HeldRequest makes exactly one call to its handler, possibly before `start` returns. */
 export interface HeldRequestHandler {
   /**
    * Called once the request has been scanned for exploits. The socket is paused at this point. The handler must close

@@ -24,10 +24,7 @@ import { PROGRESS, type SlotProgress } from './slots.ts';
 
 const NO_LABEL = new Uint8Array(0);
 
-/**
- * Describes a stream that has been evaluated. The fields select which counters to increment, and provide the cluster
- * label for reports.
- */
+/** What the counters and reports need to know about a stream that has been evaluated. */
 interface Judged extends TrafficClass {
   readonly labelState: LabelState;
   readonly label: Uint8Array;
@@ -85,15 +82,11 @@ export class ExchangeRecord {
     this.#peer.wasTagged = isTagged;
   }
 
-  /** Returns the details that the fence needs to look up the identity of this stream's peer. */
   unclearPeer(mayHaveLeft: boolean, isUrgent = false): UnclearPeer {
     return unclearPeerOf(this.#stream.peer, this.#stream.direction, true, mayHaveLeft, isUrgent);
   }
 
-  /**
-   * Decides whether to allow the stream, and counts and reports the decision. Call it only once. `isProbe` is true if
-   * the stream carries a memberlist ping.
-   */
+  /** Decides whether to allow the stream, and counts and reports the decision. Call it only once. */
   judge(
     header: StreamHeader,
     bytes: number,
@@ -110,10 +103,7 @@ export class ExchangeRecord {
     return decision;
   }
 
-  /**
-   * Counts and reports a malicious payload that the fence detected only after it had forwarded the stream. This happens
-   * at the `observe` stage.
-   */
+  /** Counts and reports an exploit that was found only after the stream was forwarded, at `observe`. */
   judgeLate(reason: LateReason): void {
     if (this.#verdict !== undefined) judgeLate(this.#context, this.#verdict.frame, this.#verdict.decision, reason);
   }
@@ -163,10 +153,7 @@ export class ExchangeRecord {
     return this.#connected;
   }
 
-  /**
-   * Counts bytes in either direction. The stream's verdict determines which counter the bytes belong to. So bytes that
-   * arrive before the verdict are added to a counter only once the verdict is known.
-   */
+  /** Counts bytes in either direction. The verdict selects their counter, so earlier bytes wait for it. */
   count(bytes: number): void {
     this.outcome?.progressed();
     this.#bytes += bytes;
@@ -187,9 +174,6 @@ export class ExchangeRecord {
     this.#report(this.#judged, reason);
   }
 
-  /**
-   * Returns the metadata that gossip inspection needs about this stream, such as its direction, peer and cluster label.
-   */
   source(header: StreamHeader, rejected: boolean, answer: boolean): FrameSource {
     const { direction, peer } = this.#stream;
     const { transport, kind, label } = header;
@@ -244,10 +228,7 @@ export class ExchangeRecord {
     };
   }
 
-  /**
-   * Records the forwarding delay as soon as the fence has both allowed the stream and connected to its destination. The
-   * delay is recorded only once.
-   */
+  /** Records the forwarding delay, once the stream is both allowed and connected. */
   #noteForwarded(): void {
     if (this.#verdict === undefined || !this.#connected || this.#forwarded || this.#headerAtMs === undefined) return;
     this.#forwarded = true;

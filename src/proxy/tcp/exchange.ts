@@ -91,15 +91,9 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
   #onceConnected: (() => void) | undefined;
   /** Whether the exchange has already waited for a lookup of its peer (`#wait`). */
   #waited = false;
-  /**
-   * Whether the exchange has already waited while the fence checked if the app has changed its cluster label
-   * (`#waitForApp`).
-   */
+  /** Whether the exchange has already waited for a check of the app's cluster label (`#waitForApp`). */
   #waitedForApp = false;
-  /**
-   * Whether the request may be delivered only to the member that the app dialled, and not to a new owner of that
-   * address. See `#needsMember`.
-   */
+  /** The result of `#needsMember`. */
   #isForMember = false;
   /** Parses the header at `observe`, while the bytes are being relayed. */
   #headerTap: ((chunk: Uint8Array, ended: boolean) => void) | undefined;
@@ -309,10 +303,7 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
     }
   }
 
-  /**
-   * Adds the stream to the traffic counters. A connection that never sent a byte was only testing whether the port is
-   * open, so it is not counted.
-   */
+  /** A connection that never sent a byte was only testing whether the port is open, so it is not counted. */
   headerGone(header: StreamHeader | undefined, head: Buffer): void {
     if (header === undefined || this.#isDisplaced) return;
     this.#record.judge(header, head.length, isPingStream(header, head));
@@ -371,10 +362,7 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
     return this.#pod === undefined && this.#record.expectsTag();
   }
 
-  /**
-   * Whether the request may carry broadcasts or the state that a push/pull exchanges. Such data must reach only the
-   * member that the app dialled.
-   */
+  /** Whether the request may carry broadcasts or ring state, which must reach only the member that was dialled. */
   #needsMember({ kind, transport }: StreamHeader, scan: StreamScan | undefined, isProbe = false): boolean {
     if (!this.#record.checksMember() || transport === 'tls') return false;
     // A packet with broadcasts needs proof that the right member accepted the connection. If the TCP handshake will
@@ -588,8 +576,7 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
 
   /**
    * Calls `start` once it is certain that the expected member accepted the connection. There are two kinds of proof:
-   * - The handshake has the ring's tag as its TCP window size. The tag is a number derived from the ring's name
-   *   (protocol/ring-tag.ts).
+   * - The handshake has the ring's tag as its TCP window size (protocol/ring-tag.ts).
    * - The member responds to a ping. A ping from before the dial counts only if the dial was fast. TCP retries a SYN
    *   for seconds, and another pod may have taken over the address in that time.
    */
@@ -632,7 +619,6 @@ export class Exchange implements SocketOwner, HeaderHandler, HeldRequestHandler 
   }
 }
 
-/** Whether the forwarded stream starts with a label header. */
 function sendsLabel({ label }: StreamHeader, rewrite: Rewrite): boolean {
   return rewrite === 'add' || (rewrite === 'keep' && label.length > 0);
 }
@@ -668,10 +654,7 @@ function inFewWrites({ transport }: StreamHeader, first: readonly Uint8Array[]):
   return bytes > JOINED_MAX_BYTES ? first : [Buffer.concat(first, bytes)];
 }
 
-/**
- * Returns the transform that forwards a dskit packet. Pass it the whole stream, including the header. `labelHeader`
- * comes from encodeLabelHeader.
- */
+/** Returns the transform that forwards a dskit packet. Pass it the whole stream, including the header. */
 function packetTransform(header: StreamHeader, rewrite: Rewrite, labelHeader: Uint8Array): DskitRewriter {
   return rewrite === 'keep' ? capPacket(header) : createDskitRewriter({ header, rewrite, labelHeader });
 }

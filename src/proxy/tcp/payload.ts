@@ -1,9 +1,8 @@
 /**
- * Handles the payload of one exchange: an accepted TCP connection and the connection that the fence dials for it. The
- * payload is the part after the cluster label. Before the bytes are forwarded, this module chooses the scans that the
- * fence's settings require, and decides how to re-encrypt an encrypted message. After the bytes are forwarded, it
- * passes them to inspection. At `observe` it also runs the exploit scan (the shield), only to count what a later stage
- * would reject.
+ * Handles the payload of one exchange (exchange.ts), which is the part after the cluster label. Before the bytes are
+ * forwarded, this module chooses the scans that the fence's settings require, and decides how to re-encrypt an
+ * encrypted message. After the bytes are forwarded, it passes them to inspection. At `observe` it also runs the exploit
+ * scan (the shield), only to count what a later stage would reject.
  */
 
 import type { FrameSource } from '../../core/gossip/gossip.ts';
@@ -93,7 +92,7 @@ export class StreamPayload {
   }
 
   /**
-   * Returns a factory for the Flow that relays the response, and that scans the response first if a rule needs it.
+   * Returns a factory for the flow that relays the response, and that scans the response first if a rule needs it.
    * `cut` resets the connections to both the client and the server.
    */
   answerFlow(header: StreamHeader, cut: () => void): FlowOf {
@@ -196,7 +195,7 @@ export class StreamPayload {
 
   /**
    * Starts inspecting a rejected stream. `seen` contains the bytes read so far after the label. The caller pushes the
-   * rest to the returned Watch.
+   * rest to the returned observer.
    */
   watchRejected(header: StreamHeader, seen: readonly Uint8Array[]): StreamObserver | undefined {
     if (!hasMessage(header)) {
@@ -377,10 +376,7 @@ export interface StreamObserver {
   wantsMore(): boolean;
 }
 
-/**
- * Returns a Watch that passes a stream's bytes to the exploit scan (`late`). It also passes them to inspection (`tap`),
- * for as long as inspection wants more bytes.
- */
+/** Passes a stream's bytes to the exploit scan (`late`), and to inspection (`tap`) while it wants more. */
 function watchStream(source: FrameSource, tap: StreamTap | undefined, late: LateScan | undefined): StreamObserver {
   const interest = createStreamInterest(source);
   let inspects = tap !== undefined;

@@ -2,21 +2,18 @@
 import { CachedPeer } from '../judge.ts';
 
 /**
- * The maximum number of cached peers in each direction. Each peer takes half a kilobyte. The cache records which peers
- * have shown that they are members, by sending the ring's tag in the TCP handshake (protocol/ring-tag.ts). If a member
- * is evicted, the fence has to ping that member before the next broadcast. So a whole ring must fit in the cache.
+ * The maximum number of cached peers in each direction. Each takes half a kilobyte. A whole ring must fit, because an
+ * evicted member loses `wasTagged`, and must be pinged before the next broadcast.
  */
 const PEERS_MAX = 10_000;
 
-/** Returns the cached state of a peer, creating it if needed. */
 export type PeerCache = (address: string, port: number) => CachedPeer;
 
 /** Creates a size-limited cache. It is simply cleared when it is full, because its entries can be rebuilt. */
 export function createPeerCache(): PeerCache {
   const peers = new Map<string, CachedPeer>();
   return (address, port) => {
-    // Port 0 stands for the peer of an inbound stream, whose source port is ephemeral. Such a peer is cached by address
-    // alone.
+    // Port 0 stands for the peer of an inbound stream, whose source port is ephemeral.
     const key = port === 0 ? address : `${address} ${port}`;
     const known = peers.get(key);
     if (known !== undefined) return known;

@@ -27,10 +27,7 @@ export interface RejectedStream {
   readonly reason: RejectReason;
   /** Encrypts the response to an encrypted request. Undefined if the request is not encrypted, or there are no keys. */
   readonly seal: ((answer: Uint8Array) => Uint8Array) | undefined;
-  /**
-   * Inspects the rest of the request while the fence reads and discards it. `watch` has already received the start of
-   * the request.
-   */
+  /** Inspects the rest of the request while the fence discards it. It has already received the start. */
   readonly watch: StreamObserver | undefined;
   readonly timers: Timers;
 }

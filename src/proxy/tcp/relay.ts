@@ -26,7 +26,7 @@ export interface RelayFlow {
   isOpen?(): boolean;
 }
 
-/** The output of a Flow. The Flow uses it to write to the destination socket, and to control the relay. */
+/** Lets a RelayFlow write to the destination socket, and control the relay. */
 export interface FlowSink {
   /** Writes the bytes, and calls `written` once the kernel has them. Does nothing if the destination is closed. */
   write(bytes: Uint8Array, written?: () => void): void;
@@ -43,7 +43,6 @@ export interface FlowSink {
 
 export type FlowOf = (sink: FlowSink) => RelayFlow;
 
-/** A flow that forwards bytes unchanged. */
 export const passing: FlowOf = (sink) => ({
   push: (chunk) => sink.write(chunk),
   end: () => sink.finish(),
@@ -67,7 +66,6 @@ export function transforming(transform: DskitRewriter): FlowOf {
   };
 }
 
-/** The two sockets of a relay, their flows, and the relay's callbacks. */
 export interface Relayed {
   /** The client's socket. It may be paused, and may have ended already. */
   readonly downstream: StreamSocket;

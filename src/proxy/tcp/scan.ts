@@ -75,10 +75,7 @@ export abstract class StreamScan {
   /** Returns the bytes received so far, unmodified. */
   abstract taken(): readonly Uint8Array[];
 
-  /**
-   * Returns the bytes to forward. The scan keeps no reference to them afterwards. Call this once, when the scan is
-   * done.
-   */
+  /** Returns the bytes to forward, and drops its references to them. Call this once, when the scan is done. */
   abstract release(as: ReleaseAs): Work<Released>;
 
   *end(): Work {}
@@ -126,10 +123,7 @@ export abstract class StreamScan {
     return false;
   }
 
-  /**
-   * Whether the message is a packet with a failure detection probe that should not be delayed. The fence can send the
-   * probe at once by stripping the packet's gossip broadcasts (PacketPayload.isUrgent).
-   */
+  /** Whether the message is a packet with a probe that should not wait (PacketPayload.isUrgent). */
   isUrgent(): boolean {
     return false;
   }
@@ -179,7 +173,6 @@ export function needsScan({ shield, quarantine, keyring }: StreamRules, messageT
   return shield || quarantine !== undefined;
 }
 
-/** Creates a scan for the message of a stream that uses memberlist's own TCP protocol. */
 export function createStreamScan(rules: StreamRules): StreamScan {
   return new MessageScan(rules);
 }

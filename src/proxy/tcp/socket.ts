@@ -6,9 +6,7 @@
 
 const NO_BYTES = Buffer.alloc(0);
 
-/**
- * Receives socket events. They are delivered one at a time, and never synchronously from one of the socket's methods.
- */
+/** Socket events are delivered one at a time, and never synchronously from one of the socket's methods. */
 export interface SocketOwner {
   /**
    * Never called while the socket is paused. The owner may keep the chunk, because the socket does not reuse its

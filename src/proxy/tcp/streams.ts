@@ -66,10 +66,7 @@ export function createStreams(
   );
 }
 
-/**
- * Creates the manager of one fence's TCP connections, for any kind of socket. `createConnection` creates the handler
- * for each connection.
- */
+/** Like `createStreams`, for any kind of socket. */
 export function createStreamsOf<S extends Resettable>(
   common: Omit<ExchangeParts, 'labelHeader' | 'budgets' | 'peers'>,
   createConnection: (parts: ExchangeParts, socket: S, stream: AcceptedStream<S>) => Connection,

@@ -48,10 +48,7 @@ export class AlertmanagerPackets implements Connection {
   readonly #stream: AcceptedStream<Socket>;
   readonly #gate: PacketGate;
   readonly #peer: CachedPeer;
-  /**
-   * The connection on which packets are forwarded: to the app if they are inbound, and to the peer if they are
-   * outbound.
-   */
+  /** The connection to the app for inbound packets, and to the peer for outbound ones. */
   #upstream: Socket | undefined;
   /** The bytes that have arrived and have not been forwarded yet. */
   #chunks: Buffer[] = [];
@@ -268,9 +265,7 @@ export class AlertmanagerPackets implements Connection {
     return this.#upstream?.writableNeedDrain === true;
   }
 
-  /**
-   * Sends a frame in a separate write, because Alertmanager needs each frame in its own TLS records (tls-socket.ts).
-   */
+  /** Writes each frame separately, because Alertmanager needs it in its own TLS records (tls-socket.ts). */
   #write(bytes: Uint8Array): void {
     if (bytes.length === 0) return;
     this.#upstream ??= this.#dial();

@@ -1,7 +1,6 @@
 /**
- * Handles an Alertmanager connection inside TLS. A connection carries either many packets or one stream, and its first
- * frame shows which. A connection with packets goes to the class AlertmanagerPackets. Every other connection goes to
- * the class Exchange, which handles streams.
+ * Handles an Alertmanager connection inside TLS. Its first frame shows whether it carries many packets
+ * (AlertmanagerPackets) or one stream (Exchange).
  */
 import type { Socket } from 'node:net';
 import type { LimitedReason } from '../../core/policy/reason.ts';
@@ -64,9 +63,8 @@ export class AlertmanagerConnection implements Connection {
       clearTimeout(timer);
       onDone();
     };
-    // If the first frame is not complete in time, pass the connection to the handler for streams (Exchange). That
-    // handler counts the connection as having no header. If the client never sent a byte, the handler closes the
-    // connection silently instead.
+    // If the first frame is not complete in time, Exchange counts the connection as having no header, or closes it
+    // silently if the client never sent a byte.
     const timer = setTimeout(() => proceed(this.#exchange), this.#parts.settings.limits.headerTimeoutMs);
     socket.on('data', onData).once('end', onEnd).once('close', onClose);
     socket.resume();

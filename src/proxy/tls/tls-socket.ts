@@ -38,10 +38,7 @@ export interface TlsTerms {
   readonly serverName: string;
 }
 
-/**
- * Calls `make` to create a TLS socket over `raw`. The socket ends normally only on close_notify, and sends each write
- * in its own TLS records. The comment at the top of this file explains why.
- */
+/** Creates a TLS socket over `raw` that ends normally only on close_notify, and never merges writes. */
 function strictTls(raw: Socket, make: (ciphertext: Ciphertext) => TLSSocket): TLSSocket {
   let hasCloseNotify = false;
   const ciphertext = new Ciphertext(raw, (why) => {
@@ -55,16 +52,14 @@ function strictTls(raw: Socket, make: (ciphertext: Ciphertext) => TLSSocket): TL
     hasCloseNotify ||= chunk === null;
     return push(chunk, encoding);
   };
-  // This socket emits 'end' only on close_notify. So relay.ts does not need to check whether the 'end' was really a
-  // reset.
+  // This socket emits 'end' only on close_notify, so `confirmFin` need not check for a reset.
   Object.defineProperty(tls, 'endIsFin', { value: true });
   // Node.js cannot reset a TLS socket, so reset the underlying connection.
   tls.resetAndDestroy = () => {
     reset(raw);
     return tls.destroy();
   };
-  // Remove `_writev`, so that Node.js does not merge queued writes. Alertmanager needs each frame in its own TLS
-  // records.
+  // Without `_writev`, Node.js does not merge queued writes.
   Object.defineProperty(tls, '_writev', { value: null });
   return tls;
 }

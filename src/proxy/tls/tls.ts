@@ -277,10 +277,7 @@ export class TlsConnection implements Connection {
     return refused !== undefined && Date.parse(refused.validFrom) > Date.parse(own.validFrom);
   }
 
-  /**
-   * Counts a failed TLS handshake. The fence could not read the connection's cluster label, so the label state is
-   * `opaque`.
-   */
+  /** Counts a failed TLS handshake. */
   #reject(reason: LimitedReason, peer: Endpoint): void {
     const { direction } = this.#stream;
     const bytes = this.#raw.bytesRead;

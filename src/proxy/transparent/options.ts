@@ -11,17 +11,11 @@ export interface TransparentOptions {
   readonly proxyPort: number;
   /** The user id that the fence runs under. The rules exempt its traffic. */
   readonly uid: number;
-  /**
-   * `appUid` and `marks` are set only if the fence runs on a host rather than in a pod. `appUid` is the app's user ID.
-   * `marks` holds the packet marks to use instead of those for pods.
-   */
+  /** Set only on a host: the app's uid, and the packet marks to use instead of those for pods. */
   readonly appUid?: number | undefined;
   readonly marks?: Marks | undefined;
   readonly tcpSource: TcpSource;
-  /**
-   * The settings of the kernel fallback. If undefined, the fence does not use the fallback: it renews no lease and
-   * sends no commands to the kernel.
-   */
+  /** If undefined, the fence does not use the kernel fallback: it renews no lease and sends no commands. */
   readonly hold?: HoldSettings | undefined;
   readonly network: Network;
   readonly streams: StreamSettings;

@@ -252,10 +252,7 @@ function bindCalls(koffi: typeof import('koffi')) {
     marks: POD_LAYOUT.marks,
     /** Runs `work`, which must be synchronous, in the network namespace where `socket` opens sockets. */
     inside: <T>(work: () => T): T => work(),
-    /**
-     * Moves this thread, and no other, to the network namespace that the descriptor `fd` refers to. Throws a
-     * SystemError.
-     */
+    /** Moves this thread, and no other, to the network namespace `fd`. Throws a SystemError. */
     enterNamespace: (fd: number): void => void must('setns', raw.setns(fd, CLONE_NEWNET)),
     setInt(fd: number, level: number, option: number, value: number): void {
       int.writeInt32LE(value);

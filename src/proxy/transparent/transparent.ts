@@ -45,10 +45,7 @@ import {
  * check for each frame.
  */
 const CLOSED_FRESH_MS = 20;
-/**
- * While the fence drains, how often it checks whether the app has exited and its last frames have been forwarded. The
- * interval is short, because it delays shutdown.
- */
+/** How often a draining fence checks for the app's exit and its last frames. The interval delays shutdown. */
 const DRAIN_CHECK_MS = 200;
 /**
  * How long the fence keeps forwarding an app's last frames after the app has exited. The deadline is extended by the
@@ -56,10 +53,7 @@ const DRAIN_CHECK_MS = 200;
  */
 const FLUSH_MS = 1_000;
 
-/**
- * Returns the options for a fence that runs directly on a host (`transparent.host`). `user` is the user that runs the
- * app. Rejects with a StartError.
- */
+/** Returns the options for a fence on a host, whose app runs as `user`. Rejects with a StartError. */
 export async function hostOptions(user: string | number): Promise<Pick<TransparentOptions, 'appUid' | 'marks'>> {
   return { appUid: await uidOfUser(user), marks: HOST_LAYOUT.marks };
 }
@@ -156,8 +150,7 @@ export function createTransparentPath(
         context.onFault({ code: 'ipv6_absent', message: 'this network namespace has no IPv6: only IPv4 is fenced' });
       try {
         const start = fenceStart(context, options, memory, families);
-        // Open the fence in the engine thread first, so that UDP is open before TCP. After an app has joined over TCP,
-        // it announces itself over UDP for half a second. That gossip would be lost if UDP were not open yet.
+        // Open the fence in the engine thread first, so that UDP is open before TCP (thread/fence-sockets.ts).
         fence = engine.open(
           { ...engineEvents(context, options, () => void close()), onAbsence, onUnmarked },
           start,
@@ -312,7 +305,6 @@ function refuseStart(uid: number): void {
   }
 }
 
-/** Collects the data that the engine thread needs to start a fence. */
 export function fenceStart(
   context: FenceContext,
   { worker, network, streams, proxyPort, port, tcpSource, hold, marks }: TransparentOptions,
@@ -344,10 +336,7 @@ export function fenceStart(
   };
 }
 
-/**
- * Returns the main thread's handlers for a fence's events, which come from the engine thread. `close` closes the
- * fence's resources in the main thread.
- */
+/** Returns the handlers for a fence's events from the engine thread. `close` closes its main-thread resources. */
 export function engineEvents(
   context: FenceContext,
   { worker }: Pick<TransparentOptions, 'worker'>,

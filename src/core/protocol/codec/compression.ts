@@ -45,9 +45,9 @@ export function decompress(bytes: Uint8Array, algorithm: 0 | 1, maxBytes: number
 const WASTEFUL: ReadonlySet<CodecReason> = new Set(['lzw_code', 'lzw_truncated', 'snappy_corrupt', 'expanded_limit']);
 
 /**
- * Each packet has a budget of decompressed bytes. Returns what is left of the budget after one compressed layer.
- * `result` is the outcome of decompressing that layer. A layer that failed may have used the whole budget, and a packet
- * can hold thousands of layers. A failure therefore halves the budget, as in policy/shield.ts.
+ * Returns what is left of a packet's budget of decompressed bytes after one layer. A layer that failed may have used
+ * the whole budget, and a packet can hold thousands of layers. A failure therefore halves the budget, as in
+ * policy/shield.ts.
  */
 export function expandedLeftAfter(expandedLeft: number, result: Parsed<Uint8Array>): number {
   if (result.ok) return expandedLeft - result.value.length;

@@ -9,9 +9,7 @@
 import { MSGPACK_DEPTH_MAX, MSGPACK_ENTRIES_MAX } from '../limits.ts';
 import { FAMILY, type FieldKind, type Head, readHead, type Schema } from './msgpack.ts';
 
-/**
- * The error codes that these functions return instead of an offset. Visitors may return their own codes below `lowest`.
- */
+/** The error codes that replace an offset. Visitors may return their own codes below `lowest`. */
 export const SCAN = {
   /** The input ends inside the value. */
   truncated: -1,
@@ -243,10 +241,7 @@ function skipLong({ kind, isAddedLater }: ScanField, bytes: Uint8Array, at: numb
   return isAddedLater || isOfKind ? skipValue(bytes, at, end) : SCAN.invalid;
 }
 
-/**
- * The bytes from `at` to `end` are a key. Returns the position of the field with that key, -1 for an unknown key, or
- * SCAN.disguised.
- */
+/** Returns the position of the field whose key spans `at` to `end`, -1 for an unknown key, or SCAN.disguised. */
 export function fieldByKey(plan: ScanPlan, bytes: Uint8Array, at: number, end: number): number {
   const byte = bytes[at] as number;
   if (byte >= 0xa0 && byte < 0xc0) return fieldByName(plan, bytes, at + 1, end);
@@ -269,10 +264,7 @@ function isSpelled(plan: ScanPlan, bytes: Uint8Array, at: number, end: number): 
 
 export interface ScanField {
   readonly kind: FieldKind;
-  /**
-   * Whether the oldest memberlist releases do not know this field. Those releases skip the field's value, whatever its
-   * kind.
-   */
+  /** Whether the oldest memberlist releases do not know this field, and so skip a value of any kind. */
   readonly isAddedLater: boolean;
   /**
    * Maps the first byte of a value to the value's size. The entry is 0 if that byte does not determine the size, or if
@@ -361,10 +353,7 @@ function sizeOf(kind: FieldKind, byte: number): number {
   return byte >= 0xcc && byte <= 0xd3 ? 1 + (1 << (byte & 3)) : 0;
 }
 
-/**
- * Reads a field name from `bytes`, between `start` and `end`. Returns that field's position in `plan`, or -1 if no
- * field has that name. Never throws.
- */
+/** Returns the position of the field whose name spans `start` to `end`, or -1. Never throws. */
 export function fieldByName(plan: ScanPlan, bytes: Uint8Array, start: number, end: number): number {
   const length = end - start;
   if (length < 1 || length > NAME_MAX_BYTES) return -1;

@@ -36,9 +36,7 @@ type FieldValue<K extends FieldKind> = K extends 'bool'
       ? string
       : number;
 
-/**
- * A decoded struct. Every field of the schema is present. A field that was absent from the input has its zero value.
- */
+/** A decoded struct. A field that was absent from the input has its zero value. */
 export type DecodedStruct<S extends Schema> = { -readonly [N in keyof S['fields']]: FieldValue<S['fields'][N]> };
 
 export interface ParsedStruct<S extends Schema> {
@@ -54,10 +52,7 @@ const MAX = { u8: 0xff, u16: 0xffff, u32: 0xffff_ffff, int: Number.MAX_SAFE_INTE
 const MIN = { u8: 0, u16: 0, u32: 0, int: Number.MIN_SAFE_INTEGER } as const;
 const ZERO = { u8: 0, u16: 0, u32: 0, int: 0, bool: false, bytes: NO_BYTES, text: '' } as const;
 
-/**
- * A schema prepared for reading. It lists the name, kind and key of each field by position. It also holds an object
- * with all fields at zero, which decodeStruct copies.
- */
+/** A schema prepared for reading. decodeStruct copies `zero`, which has all fields at zero. */
 interface Plan {
   readonly names: readonly string[];
   readonly kinds: readonly FieldKind[];

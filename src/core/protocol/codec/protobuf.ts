@@ -100,10 +100,7 @@ export class ProtoReader {
     return this.#expect(LENGTH) ? decodeText(this.#bytes, this.#valueAt, this.#valueEnd) : '';
   }
 
-  /**
-   * Returns a reader for the nested message in the current field. The caller must check the `failure` of the returned
-   * reader.
-   */
+  /** Returns a reader for the nested message in the current field. The caller must check its `failure`. */
   message(): ProtoReader {
     return this.#expect(LENGTH)
       ? new ProtoReader(this.#bytes, this.#valueAt, this.#valueEnd)

@@ -26,7 +26,7 @@ export interface HoldChannel {
    * kernel fallback. Other rules would mistake the datagram for gossip, and redirect it to the fence.
    */
   giveAbout(order: number, address: string): boolean;
-  /** Reads a note, which is a number that a fence has stored in the kernel. Returns 0 if the note was never written. */
+  /** Returns 0 if the note was never written. */
   read(note: KernelNote): number;
   close(): void;
 }
@@ -42,9 +42,7 @@ export function openHoldChannel(calls: Syscalls, port: number, families: readonl
   };
   try {
     const toRules = open(4, calls.marks.toRules);
-    // The fence sends a command about one member to that member's address, but the command is meant for the local
-    // nftables rules. So these sockets set the packet mark `toFence`, which makes the kernel route it to the loopback
-    // interface.
+    // A command about one member goes to that member's address, so it needs the mark `toFence` to be routed to lo.
     const aboutMembers = new Map(families.map((family) => [family, open(family, calls.marks.toFence)]));
     const renewal = encodeOrder(port, ORDER.renew);
     const isTaken = (fd: number, message: Buffer, to: Uint8Array): boolean =>

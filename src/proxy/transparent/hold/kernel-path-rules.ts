@@ -3,8 +3,8 @@
  * opens and closes the path (kernel-path.ts).
  *
  * The rules verify each connection by its handshake. The peer's SYN or SYN-ACK must carry a DSCP mark and a tag. The
- * tag is a number derived from the ring's name (protocol/ring-tag.ts), and is sent as the TCP window size. The peer's
- * rules add the mark and the tag only to packets that are addressed to members of the peer's ring.
+ * tag (protocol/ring-tag.ts) is sent as the TCP window size. The peer's rules add the mark and the tag only to packets
+ * that are addressed to members of the peer's ring.
  *
  * The sender's rules add the tag to a SYN only if that SYN bypassed the sender's fence. So a connection that goes
  * through the sender's fence also goes through the receiver's fence.
@@ -39,9 +39,7 @@ export function kernelPathSets(port: number): readonly string[] {
 
 export interface KernelPathRules {
   readonly chains: readonly string[];
-  /**
-   * `output` holds the rules for the app's outbound TCP segments. `input` holds the rules for packets from the network.
-   */
+  /** The rules for the app's outbound TCP segments, and for packets from the network. */
   readonly output: readonly string[];
   readonly input: readonly string[];
 }

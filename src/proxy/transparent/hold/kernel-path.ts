@@ -1,21 +1,12 @@
-/**
- * The kernel path (kernel-path-rules.ts) lets TCP connections between members bypass a running fence. This file keeps
- * the path open while `FenceRules.isKernelPathOpen` is set, and counts the connections that take the path.
- */
+/** Keeps the kernel path (kernel-path-rules.ts) open while FenceRules ask for it, and counts its connections. */
 import type { HoldChannel } from './channel.ts';
 import { KERNEL_PATH_MS, ORDER } from './messages.ts';
 
 const RENEW_EVERY_MS = KERNEL_PATH_MS / 2;
-/**
- * How often the kernel's count of connections that bypassed the fence is read. Each read takes 33 system calls, so it
- * is done infrequently.
- */
+/** How often the kernel's count of connections is read. Each read takes 33 system calls. */
 export const COUNT_EVERY_MS = 5_000;
 
-/**
- * Returns a function that opens or closes the kernel path, according to `isWanted`. The caller must call it several
- * times a second.
- */
+/** Returns a function that opens or closes the kernel path. Call it several times a second. */
 export function driveKernelPath(
   channel: HoldChannel,
   onPassed: (connections: number) => void,

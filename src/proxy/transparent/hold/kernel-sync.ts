@@ -1,11 +1,6 @@
 /**
- * The kernel fallback (rules.ts) needs a copy of the member list, and on/off flags (FACTS) that describe how the fence
- * behaves. This file keeps both up to date.
- *
- * The kernel fallback recognises the ring's traffic by a DSCP mark that fences set on their gossip. This file also
- * finds the members whose gossip arrives without that mark.
- *
- * The fence does a small step of this work each time it tells the kernel that it is still running (lease.ts).
+ * Keeps the kernel fallback's member list and flags (FACTS) up to date, in a small step at each renewal of the lease
+ * (lease.ts). Also finds the members whose gossip arrives without a DSCP mark (mark-rules.ts).
  */
 import { replacesAppLabel } from '../../../core/policy/learned-label.ts';
 import { wireLabelMode } from '../../../core/policy/stage.ts';
@@ -38,9 +33,9 @@ export interface KernelSync {
 type Orders = ReadonlyMap<string, number>;
 
 /**
- * `onUnmarked` receives the addresses of the members whose gossip arrives without the DSCP mark that fences set. It is
- * called as soon as that list is known, and whenever the list changes. A new member may not have sent anything yet, so
- * an address is listed only if its mark is missing in two consecutive passes through the member list.
+ * `onUnmarked` receives the addresses of the members whose gossip arrives without a DSCP mark, as soon as that list is
+ * known and whenever it changes. A new member may not have sent anything yet, so an address is listed only if its mark
+ * is missing in two consecutive passes through the member list.
  */
 export function createKernelSync(
   channel: HoldChannel,

@@ -15,21 +15,16 @@ import { factOrder, type KernelNote, LEASE_MS, ORDER, writeOrder } from './messa
 import { type ProofSchedule, provesMembership } from './proof-schedule.ts';
 
 /**
- * How often a fence renews its lease, which tells the kernel that the fence is running. Each renewal wakes the thread,
- * and that is the main cost of the kernel fallback. So renewals are as rare as possible. With this interval, a renewal
- * can still be 250 ms late before the lease expires.
+ * Each renewal wakes the thread, which is the main cost of the kernel fallback, so renewals are as rare as possible.
+ * With this interval, a renewal can still be 250 ms late before the lease expires.
  */
 export const RENEW_EVERY_MS = 200;
 /**
- * If a fence stalls for too long, its lease in the kernel expires and the kernel fallback takes over. Each takeover
- * loses some packets. So after such a stall, the fence leaves gossip to the fallback. It renews the lease again only
- * after it has run this long without another such stall.
+ * Each takeover by the kernel fallback loses some packets. So after a stall that let the lease expire, the fence renews
+ * it again only once it has run this long without another one.
  */
 export const STEADY_MS = 3_000;
-/**
- * A fence that stalls repeatedly stops renewing its lease, and leaves gossip to the kernel fallback (see STEADY_MS).
- * Until it resumes, the fence reports at this interval that it has been without a lease.
- */
+/** How often a fence that keeps stalling (STEADY_MS) reports that it has been without a lease. */
 const REPORT_EVERY_MS = 10_000;
 /**
  * A new process measures the time since the previous process last renewed the fence's lease in the kernel. A gap of at
@@ -64,24 +59,15 @@ export interface LeaseOptions {
   readonly renewals: Renewals;
   readonly proofs: Pick<ProofSchedule, 'step' | 'hasPods'>;
   now(): number;
-  /**
-   * Returns the wall clock time. The fence stores the time of its last renewal in the kernel for the next process to
-   * read, so that time must come from the wall clock.
-   */
+  /** The kernel stores the time of the last renewal for the next process, so it must come from the wall clock. */
   wallNow(): number;
   rules(): FenceRules;
-  /**
-   * Whether a fault prevents gossip from getting through the fence. The fence then lets its kernel lease expire, so
-   * that the kernel fallback forwards the members' gossip.
-   */
+  /** Whether a fault keeps gossip from getting through the fence, which then lets its lease expire. */
   isBlocked(): boolean;
   /** Called at each renewal, with whether the installed rules include the kernel fallback. */
   onRules(haveHold: boolean): void;
   onAbsence(absence: Absence): void;
-  /**
-   * Fences set a DSCP mark on their gossip. This callback receives the addresses of the members from which no marked
-   * gossip has arrived. It is called whenever that list changes.
-   */
+  /** Receives the members from which no DSCP-marked gossip has arrived, whenever that list changes. */
   onUnmarked(addresses: readonly string[]): void;
 }
 
@@ -92,7 +78,6 @@ export interface KeptLease {
   stop(): void;
 }
 
-/** Starts renewing the lease, which tells the kernel that the fence is running. */
 export function keepLease(options: LeaseOptions): KeptLease {
   const { channel, renewals, now, rules, onAbsence } = options;
   const sync = createKernelSync(channel, options.settings, options.onUnmarked);
@@ -112,8 +97,7 @@ export function keepLease(options: LeaseOptions): KeptLease {
   const giveGreeted = (order: number, number?: number): boolean => {
     if (channel.give(order, number)) return true;
     if (!channel.give(factOrder('greeted', true))) return false;
-    // This process has not used these nftables rules before. Make `sync` resend the kernel fallback's flags and member
-    // list.
+    // These rules are new to this process, so make `sync` resend the flags and the member list.
     sync.forget();
     areRulesNew = true;
     return channel.give(order, number);

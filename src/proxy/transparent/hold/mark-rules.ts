@@ -51,8 +51,8 @@ export const DSCP = {
   /** The sender's fence is down, and its app cannot set the label. */
   away: '0x2f',
   /**
-   * A running fence keeps renewing a lease in the kernel. The sender's fence let its lease expire, for example during a
-   * stall, but still forwarded this packet. The receiver must not conclude that the sender's fence has recovered.
+   * The sender's fence let its lease expire, for example during a stall, but still forwarded this packet. The receiver
+   * must not conclude that the sender's fence has recovered.
    */
   late: '0x0f',
 } as const;
@@ -106,10 +106,9 @@ export function markReadingChains({ port, failOpen }: HeldFence): readonly strin
 }
 
 /**
- * Returns the rules that write a tag into the TCP window field of a handshake. There are two tags. The ring's tag is a
- * number that identifies the ring (protocol/ring-tag.ts). The second tag announces the kernel path, on which
- * connections bypass a running fence. A SYN-ACK gets the second tag while the kernel path is enabled, and the ring's
- * tag otherwise. A SYN gets the second tag if its connection uses the kernel path.
+ * Returns the rules that write a tag (protocol/ring-tag.ts) into the TCP window field of a handshake. A SYN-ACK gets
+ * the kernel path's tag while that path is open, and the ring's tag otherwise. A SYN gets the kernel path's tag if its
+ * connection uses that path.
  */
 function tagRules(port: number, ringTag: number): readonly string[] {
   const announce = (tag: number) => `tcp window > ${tag} tcp window set ${tag}`;
@@ -120,10 +119,7 @@ function tagRules(port: number, ringTag: number): readonly string[] {
   ];
 }
 
-/**
- * Returns the chains that set the DSCP marks of outbound packets. They also write a number that identifies the ring
- * into the TCP window field of handshakes.
- */
+/** Returns the chains that set the DSCP marks of outbound packets, and the tags of handshakes. */
 export function markingChains({ fences, uid, sendsDscp, marks }: HoldOptions): readonly string[] {
   if (!sendsDscp) return [];
   const ofFence = ({ port, ringTag }: HeldFence) =>

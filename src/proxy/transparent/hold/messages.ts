@@ -22,35 +22,24 @@ export const MESSAGE_BYTES = NUMBER_AT + NUMBER_BITS;
 
 /**
  * A self-test datagram (kernel/self-test.ts) starts with "selftest" in ASCII, followed by MAGIC. If MAGIC is missing,
- * the datagram comes from an earlier Ringfence release. Such a release does not renew the lease that tells the kernel
- * that the fence is running (lease.ts).
+ * the datagram comes from an earlier Ringfence release. Such a release renews no lease (lease.ts).
  */
 export const SELF_TEST_START = '0x73656c6674657374';
 export const SELF_TEST_MAGIC_AT = 8;
 
-/**
- * A fence shows the kernel that it is running by renewing a lease (lease.ts). Each renewal lasts this long. The
- * duration is below 500 ms, after which Serf retries a failed ping indirectly and over TCP.
- */
+/** How long a renewal lasts. It is below 500 ms, after which Serf retries a failed ping indirectly and over TCP. */
 export const LEASE_MS = 450;
 
-/**
- * The kernel path lets connections between members bypass a running fence. The path must not stay open after the
- * fence's process has exited. So it closes automatically this long after the fence last opened it.
- */
+/** The kernel path must not outlive the fence's process, so it closes this long after it was last opened. */
 export const KERNEL_PATH_MS = 2_000;
-/**
- * While the kernel path is open, connections between members bypass the fence. One in this many of the app's
- * connections still goes through the fence.
- */
+/** While the kernel path is open, one in this many of the app's connections still goes through the fence. */
 export const SAMPLE_EVERY = 16;
 
 export const ORDER = {
   /**
-   * Renews the lease, which tells the kernel that the fence is running. The rules acknowledge this command only if a
-   * fence has contacted them and set the flag `greeted` (see FACTS). That flag is off after the rules have been
-   * reinstalled, or after an earlier Ringfence release has used them. So if a renewal is not acknowledged, the fence
-   * sends all of its flags and its list of members again.
+   * Renews the lease. The rules acknowledge this only if the flag `greeted` is set. That flag is off after the rules
+   * have been reinstalled, or after an earlier Ringfence release has used them. So if a renewal is not acknowledged,
+   * the fence sends all of its flags and its list of members again.
    */
   renew: 1,
   /**
@@ -66,29 +55,17 @@ export const ORDER = {
    * rules notice that the marks are missing. The rules acknowledge this command in the same way as `addMember`.
    */
   doubtMember: 4,
-  /**
-   * The rules count the frames that they pass and drop while the fence is down. Each of these two commands copies one
-   * of those counters to `count`, a number in the kernel that the fence can read (see NOTES).
-   */
+  /** These copy to the note `count` how many frames the rules passed, or dropped, while the fence was down. */
   countPassed: 5,
   countDropped: 6,
-  /**
-   * Like `renew`, but also stores the datagram's 32-bit number in the kernel, as `lastRenewal` (see NOTES). The fence
-   * then needs no second datagram to store that number.
-   */
+  /** Like `renew`, but also stores the datagram's number in the note `lastRenewal`, which saves a datagram. */
   renewAndNote: 7,
-  /**
-   * Tests whether a fence has contacted these rules and set the flag `greeted`. If so, the rules acknowledge this
-   * command. Unlike `renew`, it does not renew the lease.
-   */
+  /** Acknowledged if the flag `greeted` is set. Unlike `renew`, it does not renew the lease. */
   testGreeted: 8,
-  /** Opens the kernel path, which lets connections between members bypass the fence, for KERNEL_PATH_MS. */
+  /** Opens the kernel path for KERNEL_PATH_MS. */
   openKernelPath: 9,
   closeKernelPath: 10,
-  /**
-   * The rules count the connections that bypass the fence on the kernel path. This command copies that counter to
-   * `count`, a number in the kernel that the fence can read (see NOTES).
-   */
+  /** Copies the number of connections that took the kernel path to the note `count`. */
   countInKernel: 11,
   /** Whether the app listens on its gossip port (closed-port.ts). */
   reportPortClosed: 12,
@@ -100,10 +77,7 @@ export const ORDER = {
  * off. The exception is `observing`, which is on if the fence starts at `observe`.
  */
 export const FACTS = [
-  /**
-   * A fence has contacted these rules. The flag also means that the fence's Ringfence release supports the lease
-   * (lease.ts). The lease tells the kernel that the fence is running.
-   */
+  /** A fence whose release supports the lease (lease.ts) has contacted these rules. */
   'greeted',
   /** The fence's stage is `observe`. If the fence goes down, the kernel lets all traffic pass. */
   'observing',
@@ -114,10 +88,7 @@ export const FACTS = [
    * this flag, it also forwards gossip for members that have never sent any.
    */
   'trusting',
-  /**
-   * The rules put a DSCP mark on packets to members. The mark signals that this fence knows the receiver as a member
-   * (mark-rules.ts).
-   */
+  /** The rules put a DSCP mark on packets to the peers that this fence knows as members (mark-rules.ts). */
   'sendingMarks',
   /** The app sends its traffic without a cluster label. Set only together with `sendingMarks`. */
   'unlabelled',
@@ -151,9 +122,8 @@ export type KernelNote = (typeof NOTES)[number];
 
 export const writeOrder = (note: KernelNote): number => 20 + NOTES.indexOf(note);
 /**
- * Returns the command that tests a note (a number stored in the kernel). The command's datagram carries a 32-bit mask.
- * The rules acknowledge the command only if the bitwise AND of the note and the mask is not zero. A fence can thus read
- * the note one bit at a time.
+ * Returns the command that tests a note. Its datagram carries a 32-bit mask. The rules acknowledge the command only if
+ * the bitwise AND of the note and the mask is not zero. A fence can thus read the note one bit at a time.
  */
 export const testOrder = (note: KernelNote): number => 30 + NOTES.indexOf(note);
 

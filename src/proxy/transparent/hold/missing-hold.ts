@@ -1,6 +1,6 @@
 /**
- * Warns if a sidecar's nftables rules work but lack the kernel fallback, which forwards gossip while the fence is down.
- * A gateway needs no warning, because it replaces such rules automatically.
+ * Warns if a sidecar's nftables rules work but lack the kernel fallback. A gateway needs no warning, because it
+ * replaces such rules automatically.
  */
 import type { Fault } from '../../contract.ts';
 import { LEASE_MS } from './messages.ts';
@@ -14,9 +14,8 @@ const HOLD_MISSING: Fault = {
 /**
  * Returns a function that warns, at most once, if the kernel fallback is missing. Call that function after each
  * successful self-test, with the time at which the test began. `hasHold` reports whether the fallback exists. After the
- * rules are installed, it stays false until the fence next tells the kernel that it is running (lease.ts). One false
- * result therefore proves nothing. The function warns only if `hasHold` had already been false for LEASE_MS when the
- * test began.
+ * rules are installed, it stays false until the next renewal of the lease. One false result therefore proves nothing.
+ * The function warns only if `hasHold` had already been false for LEASE_MS when the test began.
  */
 export function watchForMissingHold(
   hasHold: () => boolean,

@@ -73,8 +73,7 @@ export function orderChains(port: number): readonly string[] {
       ...notes,
       'drop',
     ]),
-    // A fence shows the kernel that it is running by renewing a lease, which is an expiring set entry (lease.ts).
-    // Fences of earlier Ringfence releases do not renew it. Give such a fence a lease that lasts until the fence dies.
+    // Fences of earlier Ringfence releases renew no lease. Give such a fence a lease that lasts until the fence dies.
     // Also clear any state flags (FACTS) that a newer fence has set.
     chain(`older_fence_${port}`, [
       `update @lease_${port} { ${FACT} timeout ${LASTING} }`,

@@ -15,10 +15,7 @@ export interface HeldFence {
   readonly gossipPorts: string;
   /** Whether all traffic passes while the fence is down. */
   readonly failOpen: boolean;
-  /**
-   * A number that identifies the ring (protocol/ring-tag.ts). The rules write it into the TCP window field of SYN-ACKs
-   * to members.
-   */
+  /** The TCP window of SYN-ACKs to members (protocol/ring-tag.ts). */
   readonly ringTag?: number | undefined;
   readonly receiver?: ProofReceiver | undefined;
 }
@@ -26,10 +23,7 @@ export interface HeldFence {
 export interface HoldOptions {
   readonly fences: readonly HeldFence[];
   readonly uid: number;
-  /**
-   * Whether the rules recognise the fence's process by the marks of its sockets, in addition to its uid. That is the
-   * case for a gateway.
-   */
+  /** Whether the rules recognise the fence's process by the marks of its sockets too, as for a gateway. */
   readonly marksSockets: boolean;
   readonly sendsDscp: boolean;
   readonly marks: Marks;
@@ -46,10 +40,7 @@ export const heldMark = (port: number): string => `0x7266${port.toString(16).pad
  * example. The rules let the app answer the SYN, but drop the final ACK of the handshake.
  */
 export const PROBED = heldMark(0);
-/**
- * Returns the conntrack mark for a connection on the kernel path, which bypasses a running fence. The mark stays for
- * the life of the connection.
- */
+/** The conntrack mark for a connection on the kernel path. It stays for the life of the connection. */
 export const kernelPathMark = (port: number): string => `0x726b${port.toString(16).padStart(4, '0')}`;
 export const IS_SYN = 'tcp flags & (syn | ack) == syn';
 /** The kernel forgets a member after this long with neither a refresh from the fence nor a packet from the member. */
@@ -61,9 +52,8 @@ export const MEMBER_TIMEOUT = '15m';
  */
 export const FACT = 'meta mark & 0';
 /**
- * Returns the nft condition for using the kernel path, on which connections bypass a running fence. The path must be
- * open, and the fence must still be renewing the lease that shows that it is running (lease.ts). If the fence stalls,
- * the kernel fallback must handle the connection instead, because the peers then depend on the fallback's DSCP marks.
+ * The condition for using the kernel path. It needs the lease too: if the fence stalls, the kernel fallback must handle
+ * the connection, because the peers then depend on the fallback's DSCP marks.
  */
 export const isKernelPathOpen = (port: number): string => `${FACT} @kernel_path_${port} ${FACT} @lease_${port}`;
 

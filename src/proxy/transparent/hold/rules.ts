@@ -70,10 +70,7 @@ export interface HoldRules {
   readonly chains: string;
   /** Rules for outgoing packets that must run before connection tracking. */
   readonly untrackedOutput: readonly string[];
-  /**
-   * The fence sends its commands to the kernel as datagrams, and these rules handle them. They are inserted before the
-   * rule that accepts all other datagrams from the fence.
-   */
+  /** The rules for the fence's commands. They precede the rule that accepts its other datagrams. */
   readonly orders: readonly string[];
   /** `outputTcp` and `outputUdp` are inserted before the rules that mark the app's outgoing packets for the fence. */
   readonly outputTcp: readonly string[];
@@ -191,9 +188,8 @@ export function holdRules(options: HoldOptions): HoldRules {
 }
 
 /**
- * Returns the nftables commands that initialise newly installed rules. The commands start the fence's lease, which
- * tells the kernel that the fence is alive. Without the lease, gossip would bypass a fence that is already running. If
- * the stage is `observe`, the commands also set the `observing` flag.
+ * Returns the nftables commands that initialise newly installed rules. They start the lease, without which gossip would
+ * bypass a fence that is already running. If the stage is `observe`, the commands also set the `observing` flag.
  */
 export function firstFacts(table: string, port: number, isObserving: boolean): readonly string[] {
   return ['lease', ...(isObserving ? ['observing'] : [])].map((name) => `add element ${table} ${name}_${port} { 0 }`);
@@ -242,10 +238,7 @@ function fallbackChains(fence: HeldFence, sendsDscp: boolean): readonly string[]
   return [...passingChains(fence, sendsDscp), ...directChains(port), ...noSocketChains(port), ...counterChains(port)];
 }
 
-/**
- * Builds the chains that accept the packets that should bypass the fence. All other packets return to the calling
- * chain.
- */
+/** Builds the chains that accept the packets that should bypass the fence. All others return to the caller. */
 function passingChains({ port, failOpen }: HeldFence, sendsDscp: boolean): readonly string[] {
   const is = (fact: string) => `${FACT} @${fact}_${port}`;
   const both = (rules: (family: RuleFamily) => readonly string[]) => FAMILIES.flatMap(rules);

@@ -37,10 +37,7 @@ export interface BypassWatch {
   stop(): void;
 }
 
-/**
- * Every INTERVAL_MS, reads the kernel's drop counters for the fence on gossip port `port`. Stops if nft is missing or
- * lacks NET_ADMIN.
- */
+/** Polls the drop counters of the fence on gossip port `port`. Stops if nft is missing or lacks NET_ADMIN. */
 export function watchBypass(port: number): BypassWatch {
   let last: BypassDropped | undefined;
   const bounds = { timeout: COMMAND_TIMEOUT_MS, maxBuffer: OUTPUT_MAX_BYTES };

@@ -48,9 +48,7 @@ export interface DeliveryOptions {
    * gossip keys.
    */
   peers(): readonly Pick<PeerRecord, 'address' | 'lastSentMs'>[];
-  /**
-   * Resolves to a description of what blocks this member's gossip, if anything does. Rejects if the test could not run.
-   */
+  /** Resolves to what blocks this member's gossip, if anything does. Rejects if the test could not run. */
   test(member: string): Promise<string | undefined>;
   onResult(blockage: string | undefined): void;
 }

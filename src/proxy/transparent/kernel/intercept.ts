@@ -1,6 +1,4 @@
-/**
- * Installs and removes the kernel rules (rules.ts) of a network namespace. It runs nft and ip, which need NET_ADMIN.
- */
+/** Installs and removes the kernel rules (rules.ts) of a network namespace with nft and ip. Needs NET_ADMIN. */
 import { existsSync, readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import { isDeepStrictEqual } from 'node:util';
 import { parseJson } from '../../../base/process/json.ts';
@@ -63,10 +61,7 @@ export interface InterceptResult {
   readonly changes: readonly string[];
   /** On a host, the reason why legacy iptables could not be checked for conflicts. */
   readonly unchecked?: string | undefined;
-  /**
-   * The kernel fallback handles gossip while a fence is down. If part of it is unavailable in this network namespace,
-   * this text says which part and why.
-   */
+  /** Which part of the kernel fallback is unavailable in this network namespace, and why. */
   readonly limit?: string | undefined;
   /**
    * Describes a conflict with another program on the host. The rules were installed despite the conflict, because the
@@ -422,10 +417,7 @@ async function runIp(
   );
 }
 
-/**
- * Runs a command and resolves to its stdout. Rejects with a StartError. `shown` is the command as it should appear in
- * the error message.
- */
+/** Resolves to the command's stdout. Rejects with a StartError that names the command as `shown`. */
 async function run(
   place: RulesPlace,
   command: string,

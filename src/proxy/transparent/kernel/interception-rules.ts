@@ -15,10 +15,7 @@ import { HOST_LAYOUT, markTexts, POD_LAYOUT } from './layout.ts';
 import { IS_PROBE, IS_TAKEN } from './port-watch-rules.ts';
 import { allGossipPorts, countAndDrop, type Ports, TCP_OR_UDP } from './ports.ts';
 
-/**
- * The prefix of the nftables comment that records which fence a rule belongs to. The full comment is `ringfence
- * fence=NAME`.
- */
+/** The prefix of the nftables comment that records which fence a rule belongs to. The fence's name follows. */
 export const COMMENT_PREFIX = 'ringfence fence=';
 
 export interface InterceptedFence extends Ports {

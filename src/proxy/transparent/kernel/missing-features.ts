@@ -63,10 +63,7 @@ function lacks(modules: readonly string[], options = modules.map((name) => `CONF
   return `${what}: run \`modprobe -a ${modules.join(' ')}\` on the host. If the kernel was built without ${options.join(', ')}, ${OTHERWISE}`;
 }
 
-/**
- * Takes the error output of `ip`, and returns one sentence that names the missing kernel feature. Returns undefined if
- * the error does not point to a missing feature.
- */
+/** Like `missingForNft`, for the error output of `ip`. */
 export function missingForIp(stderr: string): string | undefined {
   if (!/not supported/.test(stderr)) return undefined;
   return `the kernel lacks policy routing (CONFIG_IP_MULTIPLE_TABLES, CONFIG_IPV6_MULTIPLE_TABLES): ${OTHERWISE}`;

@@ -31,10 +31,7 @@ export function neighbourOf(address: Uint8Array): Uint8Array {
   return address.map((byte, i) => (i === address.length - 1 ? byte ^ 1 : byte));
 }
 
-/**
- * Returns a message that reports the intercepted ports and the fix. The message is generic, for use when the fence does
- * not know which service mesh is involved.
- */
+/** Reports the intercepted ports and the fix, for when the fence does not know which service mesh is involved. */
 export function takenText(ports: readonly number[]): string {
   return `another program, such as a service mesh proxy, intercepts connections on gossip port ${ports.join(' or ')}: exclude the port from the mesh in both directions, which turns off its mTLS and authorization. With Istio, first read docs/install/networks.md#service-meshes, or the rollout can split the ring`;
 }

@@ -47,10 +47,7 @@ export interface ProofOptions extends Pick<TransparentOptions, 'port' | 'proxyPo
   readonly gossipFamilies: readonly Family[];
   /** The IP addresses of the ring's members, which may include this pod's own address. */
   readonly members: readonly string[];
-  /**
-   * Runs the fence's self-test, which checks that the rules deliver an intercepted datagram to the fence. The result
-   * maps each IP family that failed to a description of the problem.
-   */
+  /** Runs the fence's self-test (self-test.ts). The result has the problem of each IP family that failed. */
   selfTest(): Promise<ReadonlyMap<Family, TestProblem>>;
 }
 
@@ -94,10 +91,7 @@ export function selfTestProblem(
   return undefined;
 }
 
-/**
- * Whether another gateway process is serving this pod too. That is the case if the proxy port has more listeners than
- * this fence has opened.
- */
+/** Whether another gateway process is serving this pod too. */
 export function hasSecondGateway({
   calls,
   families,
@@ -165,9 +159,7 @@ function sendProbes(
     return fd;
   };
   const portOf = (fd: number): number => boundAddress(calls, fd).port;
-  /**
-   * Sends a SYN from a raw socket. If `sourcePort` is not given, a TCP socket is opened just to reserve a free port.
-   */
+  /** Sends a SYN from a raw socket. Without `sourcePort`, a TCP socket is opened just to reserve a free port. */
   const sendSyn = (mark: number, sourcePort = portOf(open(SOCK_STREAM, 0))): Probe['hasArrived'] => {
     // For probes to the app, a reset counts as a reply too. If the app is not listening yet, the kernel's reset takes
     // the same path back as the app's reply would.

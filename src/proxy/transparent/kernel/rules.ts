@@ -55,10 +55,7 @@ export interface FencePorts extends PortsWithRing {
    * doing that once the fence tells the kernel that it has moved to a higher stage.
    */
   readonly isObserving?: boolean;
-  /**
-   * A number that identifies the ring (protocol/ring-tag.ts). The rules write it into the TCP window field of SYN-ACKs
-   * to members.
-   */
+  /** The TCP window of SYN-ACKs to members (protocol/ring-tag.ts). */
   readonly ringTag?: number | undefined;
   /** At a gateway: identifies the proofs that the rules accept (protocol/member-proof.ts). */
   readonly receiver?: ProofReceiver | undefined;

@@ -21,9 +21,7 @@ const SYN = 0x02;
 const RST = 0x04;
 const ACK = 0x10;
 
-/**
- * The maximum number of segments to discard from a new raw socket. It is more than the socket's receive buffer holds.
- */
+/** The most segments to discard from a new raw socket. It is more than its receive buffer holds. */
 const DISCARDS_MAX = 4_096;
 const scratch = Buffer.alloc(64);
 

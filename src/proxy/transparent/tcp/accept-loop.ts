@@ -1,7 +1,4 @@
-/**
- * Accepts TCP connections. This code runs in the engine thread, which forwards the traffic of all fences and has its
- * own event loop (thread/loop.ts).
- */
+/** Accepts TCP connections in the event loop of the engine thread (thread/loop.ts). */
 import { formatAddress } from '../../../core/protocol/address.ts';
 import type { Endpoint } from '../../contract.ts';
 import { readSockaddr, SOCKADDR_MAX_BYTES } from '../sockaddr.ts';
@@ -78,10 +75,7 @@ export function acceptStreams(io: RawIo, fd: number, events: AcceptEvents): { cl
 /** How many IPv4 addresses a listener caches as text. The cache is cleared when it is full. */
 const TEXTS_MAX = 1_024;
 
-/**
- * Returns a function that parses sockaddrs. The same peers connect repeatedly, so the text of each IPv4 address is
- * cached.
- */
+/** Returns a function that parses sockaddrs. The same peers connect repeatedly, so IPv4 texts are cached. */
 function createEndpointReader(): (name: Buffer) => Endpoint | undefined {
   const texts = new Map<number, string>();
   return (name) => {

@@ -53,10 +53,7 @@ export function rawDiallers(io: RawIo, calls: Syscalls, bindPeer: PeerBinder): D
   };
 }
 
-/**
- * Returns the sockaddr for `address` and `port`. If `address` is not an IP address, throws the error that the system
- * call named `call` would fail with.
- */
+/** Returns the sockaddr, or throws the error that the system call `call` gives for an invalid address. */
 function numeric(address: string, port: number, call: string): Uint8Array {
   const bytes = cachedSockaddr(address, port);
   if (bytes === undefined) throw new SystemError(call, 'EADDRNOTAVAIL');

@@ -1,7 +1,7 @@
 /**
  * Implements StreamSocket (socket.ts) directly on a file descriptor and epoll. It runs in the event loop of the engine
- * thread, which forwards gossip. epoll is edge-triggered, so pausing and resuming need no system call. A socket is
- * registered with epoll only when it has to wait, and most short connections end before that.
+ * thread. epoll is edge-triggered, so pausing and resuming need no system call. A socket is registered with epoll only
+ * when it has to wait, and most short connections end before that.
  *
  * `onEnd` always means a FIN, never a reset. Bytes that arrived before a reset are delivered before the error, even if
  * a write hit the reset first. Only the `written` callback may run before `write` returns. All other callbacks run from
@@ -62,10 +62,7 @@ export class RawSocket implements StreamSocket, Watched, Deferred {
    */
   #endNear = false;
   #isDeferred = false;
-  /**
-   * These two flags tell the method `later` what to do. If `#firstWrites` is set, the socket is still connecting and
-   * should try its first write. If `#reads` is set, the socket should read.
-   */
+  /** What `later` must do: try the first write of a socket that is still connecting, and read. */
   #firstWrites: boolean;
   #reads = false;
   /** The writes that the kernel has not fully accepted yet, in order. */
@@ -178,7 +175,6 @@ export class RawSocket implements StreamSocket, Watched, Deferred {
     if ((events & EPOLLOUT) !== 0 && this.#unsent.length > 0) this.#flush();
   }
 
-  /** Called by the loop to run the deferred work. */
   later(): void {
     this.#isDeferred = false;
     if (!this.destroyed && this.#reads) this.#readNow();
@@ -418,9 +414,7 @@ export class RawSocket implements StreamSocket, Watched, Deferred {
     return false;
   }
 
-  /**
-   * Ends writing because of the error `code`. Data that has already arrived is still read before the error is reported.
-   */
+  /** Ends writing. Data that has already arrived is still read before the error is reported. */
   #breakWriting(code: string): void {
     this.#fault = new SystemError('write', code);
     this.#failWrites(this.#fault);
@@ -486,10 +480,7 @@ export class RawIo {
     this.memoryAt = calls.address(this.memory);
   }
 
-  /**
-   * Returns the pipe through which all sockets splice bytes, and opens it on first use. Returns undefined if the pipe
-   * cannot be opened.
-   */
+  /** Returns the pipe through which all sockets splice bytes, or undefined if it cannot be opened. */
   pipe(): Pipe | undefined {
     this.#pipe ??= this.calls.pipe();
     return this.#pipe;

@@ -30,10 +30,7 @@ export function withListeners(streams: OpenStreams, listeners: readonly { close(
   };
 }
 
-/**
- * Accepts and forwards connections in the engine thread, which is the worker thread that forwards gossip. On failure,
- * closes everything that it opened and throws a StartError or a SystemError.
- */
+/** Serves connections in the engine thread. On failure, closes all and throws a StartError or a SystemError. */
 export function openRawStreams({ thread, start, context, status }: WorkerFence, settings: StreamSettings): OpenStreams {
   const { io, calls, loop } = thread;
   const health = createAppHealth(context, status.flag(STATUS.appUp));

@@ -118,10 +118,7 @@ export interface EngineFenceEvents
 interface FenceHome {
   readonly thread: Pick<EngineThread, 'up' | 'running'>;
   post(message: ToFence): void;
-  /**
-   * Signals that the fence is closed. If this was the thread's last fence, the promise resolves when the thread has
-   * exited.
-   */
+  /** Signals that the fence is closed. For the thread's last fence, it resolves when the thread has exited. */
   closed(): Promise<void>;
 }
 
@@ -148,11 +145,7 @@ export class EngineFence {
   #started = false;
   #stopping = false;
   #dead = false;
-  /**
-   * The sequence number of the last peer lookup that the engine thread has requested. The `answered()` method sends
-   * this number back when it reports that lookups have finished. The engine thread then knows that the report does not
-   * cover lookups with higher numbers.
-   */
+  /** The number of the last lookup that the engine thread has requested. `answered` covers no later one. */
   #asked = 0;
   #revision = 0;
   readonly #nonces = createNonces();
@@ -179,10 +172,7 @@ export class EngineFence {
     await this.#opened.finally(() => clearTimeout(timer));
   }
 
-  /**
-   * Tells the engine thread that all the peer lookups it has requested so far have finished. If `address` is given,
-   * only the lookups of that address are reported as finished.
-   */
+  /** Tells the engine thread that its lookups so far have finished: those of `address`, or else all. */
   answered(address?: string): void {
     this.#post({ type: 'answered', address, upTo: this.#asked });
   }

@@ -1,7 +1,4 @@
-/**
- * Opens and closes a fence's sockets in the engine thread, which forwards the traffic. There are sockets for UDP, for
- * TCP, and for sending commands to the kernel fallback.
- */
+/** Opens and closes a fence's sockets in the engine thread: UDP, TCP, and those for the kernel fallback. */
 
 import type { Cut, HoldSettings, PeerPod } from '../../contract.ts';
 import { openHoldChannel } from '../hold/channel.ts';
@@ -67,11 +64,7 @@ export function openSockets(fence: WorkerFence): FenceSockets {
   };
 }
 
-/**
- * Starts two periodic tasks. One renews the lease, which shows the kernel that the fence is running (hold/lease.ts).
- * The other opens and closes the kernel path, which lets connections between members bypass the fence
- * (hold/kernel-path.ts). Throws a SystemError.
- */
+/** Starts renewing the lease, and opening and closing the kernel path. Throws a SystemError. */
 function openHold({ thread, start, context, rules, post, status }: WorkerFence, settings: HoldSettings): OpenHold {
   const channel = openHoldChannel(thread.calls, start.port, start.families);
   const proofs = new ProofSchedule((kind, pod) => sendProof(thread.calls, kind, pod), context.peers);

@@ -50,10 +50,7 @@ export type ToFence =
   | { readonly type: 'open'; readonly start: EngineFenceStart }
   /** Once the fence has applied the rules, it replies with a `rules` message that has the same revision. */
   | { readonly type: 'rules'; readonly revision: number; readonly rules: FenceRules }
-  /**
-   * The peer lookups up to request number `upTo` have finished. If `address` is set, the message covers only the
-   * lookups of that address.
-   */
+  /** The lookups up to number `upTo` have finished: those of `address`, or else all. */
   | { readonly type: 'answered'; readonly address: string | undefined; readonly upTo: number }
   | { readonly type: 'payload'; readonly payload: PayloadRules }
   | { readonly type: 'peer_pods'; readonly pods: readonly PeerPod[] }
@@ -76,10 +73,7 @@ export type FromFence =
   | { readonly type: 'ready' }
   | { readonly type: 'failed'; readonly code: string; readonly message: string }
   | { readonly type: 'rules'; readonly revision: number }
-  /**
-   * Asks the main thread to look up this peer, because a frame is waiting for the result. `question` is the request's
-   * sequence number, which starts at 1.
-   */
+  /** A frame waits for a lookup of this peer. `question` is the lookup's sequence number, which starts at 1. */
   | { readonly type: 'unclear_peer'; readonly peer: UnclearPeer; readonly question: number }
   | { readonly type: 'rejection'; readonly rejection: Rejection }
   | { readonly type: 'failed_dial'; readonly dial: FailedDial }
@@ -145,10 +139,7 @@ export const STATUS = {
   appSeals: 4,
   /** 1 while the kernel drops foreign packets (guard.ts). */
   floodGuard: 5,
-  /**
-   * Set to 1 if the installed nftables rules include the kernel fallback, which forwards gossip while the fence is
-   * down.
-   */
+  /** 1 if the installed nftables rules include the kernel fallback. */
   hasHold: 6,
   /**
    * 1 while another program prevents the fence from forwarding gossip: a firewall (kernel/delivery.ts), or a stalled
@@ -168,10 +159,7 @@ const YES = 2;
 
 const flagOf = (value: number): boolean | undefined => (value === UNKNOWN ? undefined : value === YES);
 
-/**
- * The status of a fence, in memory that both threads read and write. Reading it needs no message, and each access is
- * atomic.
- */
+/** The status of a fence, in memory that both threads read and write atomically. */
 export class SharedFenceStatus {
   readonly #words: Int32Array;
 
@@ -187,7 +175,6 @@ export class SharedFenceStatus {
     Atomics.store(this.#words, key, value);
   }
 
-  /** Returns a SharedFlag that is backed by the number at `key`. */
   flag(key: StatusKey): SharedFlag {
     const words = this.#words;
     return {

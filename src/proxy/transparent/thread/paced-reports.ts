@@ -1,14 +1,11 @@
 /**
- * Briefly delays a burst of rejection reports to the main thread. At the start of a flood, the engine thread, which
- * forwards gossip, needs CPU to clear its backlog. The main thread would need a similar amount of CPU to handle the
- * reports, and the two threads often share one core.
+ * Briefly delays a burst of rejection reports to the main thread. At the start of a flood, the engine thread needs CPU
+ * to clear its backlog. The main thread would need a similar amount of CPU to handle the reports, and the two threads
+ * often share one core.
  */
 import type { Timer, Timers } from '../../timers.ts';
 
-/**
- * In each period of PERIOD_MS, this many rejection reports are sent immediately. The rest are sent at the end of the
- * period.
- */
+/** In each PERIOD_MS, this many reports are sent immediately, and the rest at its end. */
 export const AT_ONCE = 5;
 export const PERIOD_MS = 100;
 

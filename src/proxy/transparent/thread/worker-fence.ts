@@ -1,7 +1,4 @@
-/**
- * The part of a fence that runs in the engine thread, which forwards the traffic. It builds its rules, its table of
- * peers and its counters from the main thread's messages.
- */
+/** The part of a fence that runs in the engine thread. It is built from the main thread's messages. */
 
 import { type OtherPods, otherPodsOf, type PodScope } from '../../../core/gossip/merge/other-pods.ts';
 import type { PodDirectory } from '../../../core/gossip/merge/pod-directory.ts';
@@ -55,10 +52,7 @@ export interface WorkerFence {
   readonly start: EngineFenceStart;
   readonly context: FenceContext;
   readonly status: SharedFenceStatus;
-  /**
-   * During a flood, this guard makes the kernel drop most foreign packets at the fence's UDP sockets. Stop the guard
-   * before closing the sockets.
-   */
+  /** Stop it before closing the sockets. */
   readonly flood: FloodGuard;
   /** The rejections that are reported to the main thread. */
   readonly reports: PacedReports<Rejection>;
@@ -70,17 +64,13 @@ export interface WorkerFence {
   /** Whether the frames in the inspection queues should be read soon. */
   isUrgent(): boolean;
   /**
-   * A frame may be queued while the fence looks up who its peer is. This method evaluates the queued frames whose
-   * deadline has passed. `nowMs` is the current time on the loop's clock. Returns the next deadline on that clock, or
-   * undefined if no frame is waiting.
+   * Evaluates the pending frames whose deadline has passed. `nowMs` is on the loop's clock. Returns the next deadline
+   * on that clock, or undefined if no frame is waiting.
    */
   expire(nowMs: number): number | undefined;
 }
 
-/**
- * A frame may be queued while the fence looks up who its peer is. `onWaiting` is called when that happens. The caller
- * must then keep calling `expire` until no frame is waiting.
- */
+/** `onWaiting` is called when a frame is queued. The caller must then call `expire` until none is waiting. */
 export function createWorkerFence(
   thread: WorkerThread,
   start: EngineFenceStart,
@@ -193,10 +183,7 @@ export function createWorkerFence(
   };
 }
 
-/**
- * Converts FenceRules to the form that evaluation uses. The result is a single value, so that no frame sees a partial
- * update.
- */
+/** Converts FenceRules to the form that evaluation uses, as one value, so no frame sees a partial update. */
 function prepareRules({ policy, admission, starting }: FenceRules) {
   return {
     snapshot: createSnapshot(policy),
@@ -217,11 +204,7 @@ interface WorkerPayload extends PayloadAccess {
   isUrgent(): boolean;
 }
 
-/**
- * Creates the object through which a fence in the engine thread decrypts, quarantines and inspects frames. Without
- * `queues`, nothing is inspected. `now` provides the frames' timestamps. When the members switch to another encryption
- * key, `onRingKey` is called with that key.
- */
+/** Without `queues`, nothing is inspected. `onRingKey` is called when the members switch to another key. */
 export function createWorkerPayload(
   rules: PayloadRules,
   queues: InspectionQueues | undefined,

@@ -18,14 +18,13 @@ import { createWorkerFence, type WorkerFence, type WorkerThread } from './worker
 
 /**
  * The minimum interval between updates of the fences' status in shared memory. The limit is needed because there may be
- * a hundred fences. The loop never wakes just for an update, so an update can be late. But fences wake the loop
- * regularly anyway, to tell the kernel that they are still running (hold/lease.ts).
+ * a hundred fences. The loop never wakes just for an update, so an update can be late. But the renewals of the leases
+ * wake it regularly anyway.
  */
 const PUBLISH_MS = 100;
 /**
- * The longest time that the loop blocks. Normally fences wake the loop regularly to tell the kernel that they are
- * running (hold/lease.ts). If none does, this timeout limits how stale their status can get. It also limits how late a
- * message is read if the message fails to wake the loop.
+ * The longest time that the loop blocks. If no fence renews a lease, this limits how stale their status can get. It
+ * also limits how late a message is read if the message fails to wake the loop.
  */
 const WAIT_MAX_MS = RENEW_EVERY_MS + PUBLISH_MS;
 
@@ -39,7 +38,7 @@ class EngineWorker {
   readonly #thread: WorkerThread;
   readonly #wakeFd: number;
   readonly #fences = new Map<number, OpenFence>();
-  /** The fences that have queued frames while they look up who a peer is. */
+  /** The fences that have pending frames. */
   readonly #waiting = new Map<number, WorkerFence>();
   #stopped = false;
   /** Whether a message may be waiting. */
@@ -95,10 +94,7 @@ class EngineWorker {
     this.#port.postMessage(message);
   }
 
-  /**
-   * Frames may be queued while a fence looks up who their peer is. Evaluates the frames that have been queued for too
-   * long. Returns how long the loop may block.
-   */
+  /** Evaluates the pending frames that have waited too long. Returns how long the loop may block. */
   #waitMs(): number {
     const nowMs = performance.now();
     let waitMs = WAIT_MAX_MS;

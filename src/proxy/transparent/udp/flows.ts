@@ -12,10 +12,7 @@ import { readSockaddr, SOCKADDR_IN_BYTES, SOCKADDR_IN6_BYTES } from '../sockaddr
 import { AF_INET, AF_INET6 } from '../syscalls.ts';
 import { createFlowHeaders, type FlowHeaders } from './headers.ts';
 
-/**
- * How many flows are cached per direction. Beyond that the least recently used flow is evicted, and recreated when it
- * is needed.
- */
+/** How many flows are cached per direction. */
 const FLOWS_MAX = 4_096;
 /**
  * The value of Flow.revision for a flow whose direction is uncertain, because both or neither of its addresses are
@@ -34,10 +31,7 @@ export class Flows {
     this.#local = local;
   }
 
-  /**
-   * Call this before each batch of datagrams. If the local addresses have changed, the direction of each flow is
-   * determined again.
-   */
+  /** Call this before each batch, so that directions are determined again if the local addresses have changed. */
   refresh(): void {
     this.#revision = this.#local.revision();
   }
@@ -97,10 +91,7 @@ export class DatagramFlow implements Listed<DatagramFlow> {
   /** The destination in the form that a raw socket needs: a sockaddr without a port. */
   readonly sendTo: Int32Array;
   readonly headers: FlowHeaders;
-  /**
-   * The flow's direction depends on which addresses are local. This is the revision of the list of local addresses when
-   * the flow was created.
-   */
+  /** The revision of the local addresses from which the flow's direction was determined. */
   readonly revision: number;
   /** Only the FlowTable that contains this flow may change the following fields. */
   hash = 0;
@@ -190,10 +181,7 @@ class FlowTable {
     return flow;
   }
 
-  /**
-   * Adds a flow. If an existing flow has the same remote address, the new flow replaces it. Otherwise, if the table is
-   * full, the least recently used flow is evicted.
-   */
+  /** Adds a flow. It replaces one with the same remote address, or in a full table the least recently used one. */
   add(flow: DatagramFlow): void {
     const { words } = flow.remote;
     const leaves = this.find(words, 0) ?? (this.#order.size >= FLOWS_MAX ? this.#order.first : undefined);
@@ -204,7 +192,6 @@ class FlowTable {
     this.#order.append(flow);
   }
 
-  /** Marks a flow as the most recently used. */
   touch(flow: DatagramFlow): void {
     this.#order.moveToEnd(flow);
   }

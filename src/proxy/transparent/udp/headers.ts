@@ -19,9 +19,7 @@ const PROTOCOL_UDP = 17;
 const NEXT_FRAGMENT = 44;
 const MORE_FRAGMENTS_V4 = 0x2000;
 const HOP_LIMIT = 64;
-/**
- * Constant words of the IP header. One contains the IP version, and another contains the hop limit and the protocol.
- */
+/** Constant words of the IP header. */
 const VERSION_4 = 0x4500_0000;
 const VERSION_6 = 0x6000_0000;
 const HOPS_AND_UDP = (HOP_LIMIT << 8) | PROTOCOL_UDP;

@@ -109,17 +109,11 @@ export function openPackets(fence: WorkerFence): OpenPackets {
 /** How many batches are read from one socket before other sockets are served. */
 const BATCHES_PER_TURN = 8;
 
-/**
- * The rate limit for reporting failed sends as faults. The drop counters include every failure, whether or not it is
- * reported.
- */
+/** The rate limit for reporting failed sends as faults. The drop counters include every failure. */
 const FAULT_BURST = 5;
 const FAULTS_PER_SECOND = 0.1;
 
-/**
- * The fence reports datagrams that the cluster label would push over the MTU. This is the minimum interval between two
- * reports for one peer. A datagram that is larger than the last reported one is reported immediately.
- */
+/** The minimum interval between two LabelOverMtu reports for one peer, unless the datagram is larger. */
 const OVER_MTU_REPEAT_MS = 1_000;
 /** How many peers' last MTU reports are remembered. */
 const OVER_MTU_PEERS_MAX = 4_096;
@@ -139,10 +133,7 @@ interface PacketPathOptions {
 
 type Sender = Pick<PacketSender, 'send' | 'flush' | 'exceededMtu'>;
 
-/**
- * Forwards the datagrams of one fence. Each PacketSender calls back into this class to report whether a datagram was
- * sent.
- */
+/** Forwards the datagrams of one fence. */
 export class PacketPath implements SenderEvents {
   readonly #context: FenceContext;
   readonly #options: PacketPathOptions;
