@@ -32,6 +32,7 @@ function stand(...aged: readonly number[]) {
     isResting: false,
     app: undefined as RingMemory['app'],
     appPort: undefined as RingMemory['appPort'],
+    labelVerification: undefined as RingMemory['labelVerification'],
   };
   const saved: RingMemory[] = [];
   const remembering = createRememberedMembers({
@@ -43,7 +44,7 @@ function stand(...aged: readonly number[]) {
     transport: () => undefined,
     isResting: () => now.isResting,
     app: () => now.app,
-    labelVerification: () => undefined,
+    labelVerification: () => now.labelVerification,
     appPort: () => now.appPort,
     save: (ring) => saved.push(ring),
   });
@@ -122,6 +123,16 @@ t.test('that the app has listened is written at the next look', async (t) => {
     saved.map(({ appPort }) => appPort),
     [undefined, 'used'],
   );
+});
+
+t.test('whether the app verifies its label is saved at the next check', async (t) => {
+  const { clock, now, saved, remembering } = stand();
+  remembering.start();
+  await clock.pass(MEMBERS_CHECK_INTERVAL_MS);
+  now.labelVerification = { runId: 'run-1', verifies: true };
+  await clock.pass(MEMBERS_CHECK_INTERVAL_MS);
+  t.strictSame(saved.at(-1)?.labelVerification, now.labelVerification);
+  remembering.stop();
 });
 
 t.test('joins outlive a restart, and their end is written at the next look', async (t) => {
