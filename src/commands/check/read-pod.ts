@@ -168,7 +168,7 @@ async function readAs(app: App, asking: Asking): Promise<Reading> {
   }
   return {
     kind: 'unread',
-    why: failures[0]?.why ?? 'it lists no HTTP port',
+    why: failures[0]?.why ?? 'the pod spec lists no HTTP port',
     hasNoPage: failures.every(({ hasNoPage }) => hasNoPage),
     isNotFound: failures.length > 0 && failures.every(({ isNotFound }) => isNotFound),
   };

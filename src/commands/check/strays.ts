@@ -184,7 +184,7 @@ function ringOf(apps: readonly [StrayApp, ...StrayApp[]]): CheckedRing {
     siblings: [],
     doubt: whyMayBeSeveralRings(members.map(({ pod }) => pod)),
     whyUnselected: [
-      ...new Set(apps.map(({ why }) => `Gateways would skip this ring, because one of its pods ${why}.`)),
+      ...new Set(apps.map(({ why }) => `Gateways would skip this ring, because at least one of its pods ${why}.`)),
       ...(names.length > 1 ? [`${someOf(names)} gossip with each other, and are treated as one ring.`] : []),
     ],
   };

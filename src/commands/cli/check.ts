@@ -239,7 +239,7 @@ function gatewayLines({ rings, unchecked, gateway, pendingGateways, isOff }: Che
     ...(gateway.install === null
       ? []
       : [
-          `To install the gateways, which then protect every ring, ${gateway.loadsImage ? 'build' : 'push'} the image as ${TAGGED_IMAGE} and run:`,
+          `To install the gateways, which then protect every selected ring, ${gateway.loadsImage ? 'build' : 'push'} the image as ${TAGGED_IMAGE} and run:`,
           paragraph('  ', toned('command', gateway.install)),
           'For a dry run, add --set gateway.stage=observe.',
           'If the namespace ringfence has a default-deny NetworkPolicy, add --set networkPolicy.defaultDeny=true.',

@@ -99,7 +99,7 @@ docs/start/check.md explains what to do about each verdict.
 Gateways could run on this cluster.
   - On node-1: Ubuntu has not been tested, but its kernel configuration suggests that it will work.
   - A gateway needs the Pod Security level privileged, and can read and change all pod traffic on its node. This check cannot see kernel modules or admission policies.
-To install the gateways, which then protect every ring, push the image as $IMAGE:${VERSION} and run:
+To install the gateways, which then protect every selected ring, push the image as $IMAGE:${VERSION} and run:
   kubectl create namespace ringfence && kubectl label --overwrite namespace ringfence pod-security.kubernetes.io/enforce=privileged && helm install ringfence deploy/chart -n ringfence --wait --set image.repository="$IMAGE"
 For a dry run, add --set gateway.stage=observe.
 If the namespace ringfence has a default-deny NetworkPolicy, add --set networkPolicy.defaultDeny=true.
