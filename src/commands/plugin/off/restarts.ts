@@ -18,7 +18,7 @@ const POLL_MS = 3_000;
 type NamedPod = Pick<Pod, 'namespace' | 'name'>;
 
 export async function printStuckPods(context: SwitchContext, waitEndsMs: number): Promise<void> {
-  note('Checking the pods. If none is listed below, none needs a restart.');
+  note('Checking the pods. Any that need a restart are listed below.');
   const print = (what: string, finding: Promise<readonly NamedPod[]>) =>
     finding.then(
       (pods) => printRestarts(context, `These pods ${what}, and need a restart:`, pods),
