@@ -55,7 +55,7 @@ export const STEP_SPREAD_MS = 2_000;
  */
 export const RECHECK = { addresses: 64, waitMs: 500, freshMs: 200 } as const;
 
-type OwnRing = Pick<FenceConfig, 'cluster' | 'label' | 'isLabelShared' | 'takesAppLabel'>;
+type OwnRing = Pick<FenceConfig, 'cluster' | 'installation' | 'label' | 'isLabelShared' | 'takesAppLabel'>;
 
 type Member = Pick<Evidence, 'address'> & Partial<Pick<Evidence, 'name' | 'state' | 'changedMs' | 'listed'>>;
 
@@ -345,12 +345,14 @@ export function createFleet(options: FleetOptions): Fleet {
       const isBypassed = fencesOfRing(answer, ring()).some((fence) => fence.isBypassed);
       const common = { atMs, ...(isBypassed && { isBypassed }) };
       if ('problem' in found) return { outcome: 'unknown', ...found, ...common };
-      const { stage, starting } = found.fence;
+      // The leader's data omits the installation, because it covers only our own.
+      const { stage, starting, podUid, installation = ring().installation } = found.fence;
       return {
         outcome: 'fence',
         stage,
         starting,
         ...common,
+        ...(podUid !== undefined && installation === ring().installation && { isOwnGateway: true }),
         ...(found.fence.ports && { ports: found.fence.ports }),
         ...(isOutdated(answered, stage) && { isOutdated: true }),
       };

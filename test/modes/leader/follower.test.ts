@@ -222,6 +222,25 @@ t.test('a report lists the members outside the allowlist, and the stages of fenc
   );
 });
 
+t.test("a fence of the ring's own gateways is not reported as a sidecar while the roster lacks it", async (t) => {
+  const { pod, fence, report } = await follow(t, { installation: 'here' });
+  const meet = async (name: string, address: string, answer: Parameters<typeof pod.addPeer>[2]) => {
+    pod.app.meet(pod.addPeer(name, address, answer));
+    await pod.pass(DNS_REFRESH_MS);
+    pod.showAppTable(fence);
+    await pod.pass(24_000);
+    return report();
+  };
+  matches(t, await meet('b-2', PEER, { stage: 'enforce', podUid: 'uid-2', installation: 'here' }), {
+    otherStages: ['enforce'],
+    externalStage: undefined,
+  });
+  matches(t, await meet('sidecar', '10.0.0.3', { stage: 'accept' }), { externalStage: 'accept' });
+  matches(t, await meet('remote', '10.0.0.4', { stage: 'label', podUid: 'uid-4', installation: 'elsewhere' }), {
+    externalStage: 'label',
+  });
+});
+
 t.test('a report says whether the next stage is safe, and who has set the stage', async (t) => {
   const { pod, fence, report } = await follow(t);
   const { machine } = fence.adoption;

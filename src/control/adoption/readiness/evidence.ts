@@ -79,6 +79,8 @@ export type FenceReport =
       readonly ports?: readonly number[];
       /** Set if the fence reports that its app's outbound gossip bypasses it. */
       readonly isBypassed?: true;
+      /** Set if a gateway of the local installation runs the fence. */
+      readonly isOwnGateway?: true;
     }
   /** The connection was refused. */
   | { readonly outcome: 'none'; readonly atMs: number }

@@ -143,7 +143,7 @@ export function ringStatusOf(facts: RingFacts): {
     foreign: new Set(reports.flatMap(({ foreigners }) => foreigners)).size,
     stage: stages[0] ?? decision.stages[0],
     stages,
-    otherStage: highestOf(otherStages),
+    otherStage: highestOf(reports.map(({ externalStage }) => externalStage)),
     goal: decision.target?.stage,
     goalSource: decision.target?.source,
     configured: decision.target?.configured,

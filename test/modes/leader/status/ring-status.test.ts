@@ -418,8 +418,9 @@ t.test('the Reconciling condition says what the ring is waiting for', async (t) 
 
 t.test("the status has the highest stage of the ring's sidecars and hosts", async (t) => {
   t.equal(statusOf([node('n1')]).otherStage, undefined);
-  const nodes = [node('n1', { otherStages: ['accept', 'enforce'] }), node('n2', { otherStages: ['label'] })];
+  const nodes = [node('n1', { externalStage: 'enforce' }), node('n2', { externalStage: 'label' })];
   t.equal(statusOf(nodes).otherStage, 'enforce');
+  t.equal(statusOf([node('n1', { otherStages: ['enforce'] })]).otherStage, undefined, 'not that of a silent gateway');
 });
 
 t.test('objections are merged by their key', async (t) => {
