@@ -17,7 +17,7 @@ interface Requirement {
 /** `selector` must already have passed the validation in config/pods-schema.ts. */
 export function requirementsOf(selector: string): readonly Requirement[] {
   // Commas in parentheses separate values, not requirements.
-  return selector.split(/,(?![^(]*\))/).map((text) => {
+  return (selector.match(/(?:\([^)]*\)|[^,])+/g) ?? []).map((text) => {
     const [, not, key = '', operator, list = ''] = REQUIREMENT.exec(text.trim()) ?? [];
     return { text, isNegated: not !== '', key, operator, values: list.split(',').map((value) => value.trim()) };
   });

@@ -33,12 +33,13 @@ function createCluster() {
       return {};
     },
   };
+  const settings = gatewaySchema(fenceSchema.shape).parse({});
   const lead = (clock: Clock): Leader => {
     const leader = new Leader({
       api,
       clock,
       log: { info() {}, warn() {} },
-      settings: () => gatewaySchema(fenceSchema.shape).parse({}),
+      settings: () => settings,
       identity: 'gateway',
       installation: 'ours',
       release: 'ours',
