@@ -158,8 +158,6 @@ const OWN_PROCESS = [
   'test/proxy/tls/alertmanager.',
   // This stops the TypeScript compiler's process when it ends.
   'test/presubmit.',
-  // This counts the code that its process runs.
-  'test/proxy/yielding.',
   // These exit early on a machine that cannot run them.
   'test/proxy/transparent/syscalls.',
   'test/proxy/transparent/tcp/',

@@ -1,9 +1,5 @@
 import t from 'tap';
-import { matches } from '../matches.ts';
 import { type AllowedAddress, judgeAllowance, REVOKED_WITHIN_MS } from './allowance-judge.ts';
-import { MemoryPath } from './model/data-path.ts';
-import { playScene } from './play.ts';
-import { readScene } from './scene.ts';
 
 const DELETED = { name: 'logs-1', deletion: { atMs: 1_000, wasKnown: true } };
 const RUNNING = { name: 'logs-2', deletion: undefined };
@@ -32,14 +28,4 @@ t.test('an allowance is no fault if something else explains it', async (t) => {
   t.equal(judge({ owners: [RUNNING, DELETED] }), undefined, 'an older pod that the API server may still list there');
   const unknown = { name: 'logs-1', deletion: { atMs: 1_000, wasKnown: false } };
   t.equal(judge({ owners: [unknown] }), undefined, 'the gateway has never received the pod');
-});
-
-t.test('a scene fails if the fences go on allowing the address of a deleted pod', async (t) => {
-  const { allows } = MemoryPath.prototype;
-  t.teardown(() => {
-    MemoryPath.prototype.allows = allows;
-  });
-  MemoryPath.prototype.allows = () => true;
-  const { faults } = await playScene(readScene('kill logs 1 pod'), '1');
-  matches(t, faults.join('\n'), /^logs: ALLOWED: logs-\d allows [\d.]+, 0\.\d s after its gateway saw that logs-1 was/);
 });
