@@ -129,6 +129,9 @@ export async function recycle(t: Test, name: string, cell: Cell): Promise<void> 
   const met = await outsiders(t, cell, kept, theirs);
   t.strictSame(met, [], 'no member and no instance of one ring comes to the other');
   for (const each of fences.slice(0, 2)) t.comment(`${name}: ${JSON.stringify(await rejections(each))}`);
+  // The kernel fallback cannot check who receives a UDP packet, so show whether it was in use.
+  for (const each of fences)
+    for (const line of each.lines()) if (line.includes('fence_was_away')) t.comment(`${name}: ${line}`);
 }
 
 /** Lets nothing of `protocol` leave for `address`, until the table of that name is deleted. */
