@@ -83,7 +83,8 @@ export function createStarter(options: StarterOptions): Starter {
   const answers = new Set<PeerStage>();
   /** The addresses whose fences do not know the stage, and are at the same stage as this one. */
   const equals = new Set<string>();
-  let earlyReleases: { readonly address: string; release(): void }[] = [];
+  let earlyReleases: { readonly address: string; readonly isUrgent: boolean; release(): void }[] = [];
+  let hasReleasedEarly = false;
   let waiting = 0;
   let over = false;
   let cancel: (() => void) | undefined;
@@ -101,8 +102,12 @@ export function createStarter(options: StarterOptions): Starter {
   const isDecisive = (answer: PeerStage) => answer.status !== 'starting' && !isEqual(answer);
   const releaseEquals = () => {
     if (over || [...answers].some(isDecisive)) return;
-    for (const early of earlyReleases) if (equals.has(early.address)) early.release();
+    for (const early of earlyReleases.filter(({ address }) => equals.has(address))) {
+      early.release();
+      hasReleasedEarly = true;
+    }
     earlyReleases = earlyReleases.filter(({ address }) => !equals.has(address));
+    if (waiting === 0 && earlyReleases.some(({ isUrgent }) => isUrgent)) decide();
   };
   const noteAnswers = (received: readonly PeerStage[]) => {
     for (const answer of received) {
@@ -141,7 +146,11 @@ export function createStarter(options: StarterOptions): Starter {
         void ask([address]);
       querySources();
       if (!reached) return ended;
-      const early = new Promise<true>((resolve) => earlyReleases.push({ address, release: () => resolve(true) }));
+      // A released frame may have been the app's join. From then on, members suspect the app if its frames wait.
+      const isUrgent = hasReleasedEarly && options.mayQuery(address);
+      const early = new Promise<true>((resolve) => {
+        earlyReleases.push({ address, isUrgent, release: () => resolve(true) });
+      });
       releaseEquals();
       return Promise.race([ended, early]);
     },

@@ -189,6 +189,22 @@ t.test('a frame for a fence that is just as new is released, so that the app goe
   t.strictSame(begun, [['enforce', 'peers', "based on the peers' fences: 1 at enforce"]]);
 });
 
+t.test('once a frame was released early, frames for members without a fence wait only for queries', async (t) => {
+  const { clock, begun, seen } = starterWith({ '10.0.0.18': 'provisional' }, { refused: ['192.0.2.1'] });
+  const join = seen('10.0.0.18');
+  await clock.pass(150);
+  t.equal(await join, true);
+  void seen('192.0.2.1');
+  await clock.pass(150);
+  t.strictSame(begun, [], 'a connection from outside the ring does not end the search');
+  const ping = seen('10.0.0.5');
+  await clock.pass(99);
+  t.strictSame(begun, [], 'the member may have a fence that knows the stage');
+  await clock.pass(1);
+  t.strictSame(begun, [['observe', 'default', "no peer's fence knows the ring's stage yet (2 peers were queried)"]]);
+  t.equal(await Promise.race([ping, 'still waiting']), false);
+});
+
 t.test('new fences do not use up the queries, however many DNS lists first', async (t) => {
   const young = Array.from({ length: 4 * QUERIED_MAX }, (_, i) => `10.0.1.${i}`);
   const stages = Object.fromEntries(young.map((address) => [address, 'provisional' as const]));
