@@ -35,6 +35,8 @@ export interface Cell {
   readonly family?: Family;
   /** Whether a2's fence is frozen while a3 joins, so that it never sees a3 in gossip. Only for dskit. */
   readonly missesJoin?: boolean;
+  /** Whether a2's fence is frozen while the address changes hands, so that the kernel fallback forwards a2's gossip. */
+  readonly isStalled?: boolean;
 }
 
 /** A fenced ring of a1, a2 and a3, admitted by DNS. */
@@ -114,6 +116,7 @@ export async function recycle(t: Test, name: string, cell: Cell): Promise<void> 
   const address = { ipv4: dies.host.ipv4, ipv6: dies.host.ipv6 };
   await dies.host.remove();
   list(kept.map(({ host }) => host));
+  const thaw = cell.isStalled ? await freeze(t, fences[1] as Fence, second.host) : undefined;
   await forget(kept);
   if (other === 'own') {
     const anew = lab.addHost('a4', address);
@@ -124,12 +127,17 @@ export async function recycle(t: Test, name: string, cell: Cell): Promise<void> 
   }
   const theirs = [await start(lab.addHost('b1'), other, [])];
   theirs.push(await start(lab.addHost('b2', address), other, theirs));
+  if (thaw !== undefined) {
+    // A new broadcast names a2, and goes to every member that a2 has not declared dead.
+    await second.command('announce');
+    await thaw();
+  }
   // Without push/pulls, only a new broadcast can reach the other ring.
   if (cell.missesJoin) await second.command(`cas ${RING_KEY} a2-again`);
   const met = await outsiders(t, cell, kept, theirs);
   t.strictSame(met, [], 'no member and no instance of one ring comes to the other');
   for (const each of fences.slice(0, 2)) t.comment(`${name}: ${JSON.stringify(await rejections(each))}`);
-  // The kernel fallback cannot check who receives a UDP packet, so show whether it was in use.
+  // Show whether the kernel fallback was in use.
   for (const each of fences)
     for (const line of each.lines()) if (line.includes('fence_was_away')) t.comment(`${name}: ${line}`);
 }

@@ -27,13 +27,20 @@ const RULE_TESTS: readonly TestRun[] = [
   { name: "a pod's own addresses are recognized", file: 'test/netns/own-addresses.test.ts' },
 ];
 
+/** Linux 5.10 cannot scramble datagrams. */
+const SCRAMBLING: TestRun = {
+  name: 'datagrams are scrambled',
+  file: 'test/netns/scramble.test.ts',
+  only: /^at enforce/,
+};
+
 /**
  * Only the rules for hosts use the modules in SOCKET_AND_FIB. So the reduced machines of these versions already test
  * all other rules.
  */
 const HOST_RULES_ONLY = ['5.10', '6.12'];
 
-function runsOn({ name, removedModules = [] }: EmulatedMachine): TestRun[] {
+function runsOn({ name, linux, removedModules = [] }: EmulatedMachine): TestRun[] {
   // The test finds the missing modules by loading a rule for each. nft_fib is a library that no rule uses directly.
   const missing = removedModules.filter((module) => module !== 'nft_fib').join(', ') || 'none';
   const support = {
@@ -42,7 +49,8 @@ function runsOn({ name, removedModules = [] }: EmulatedMachine): TestRun[] {
     prints: [new RegExp(`^# missing modules: ${missing}$`, 'm')],
   };
   if (HOST_RULES_ONLY.includes(name)) return [{ ...support, only: /^the ruleset for hosts/ }];
-  return removedModules.includes('nft_tproxy') ? [support] : [support, ...RULE_TESTS];
+  if (removedModules.includes('nft_tproxy')) return [support];
+  return [support, ...RULE_TESTS, ...(linux === '5.10' ? [] : [SCRAMBLING])];
 }
 
 const names = MACHINES.map(({ name }) => name);

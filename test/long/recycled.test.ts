@@ -17,9 +17,12 @@ const cells = (['accept', 'label', 'enforce'] as const).flatMap((stage) =>
     return [{ stage, other, transport: 'dskit' }, ...(other === 'skip' ? [] : [native])];
   }),
 );
+for (const stage of ['label', 'enforce'] as const)
+  cells.push({ stage, other: 'plain', transport: 'native', isStalled: true });
 for (const [i, cell] of cells.entries()) {
-  const { stage, other, transport, family = 'ipv4' } = cell;
-  t.test(`${stage}, ${transport} on ${family}: the address of a dead member goes to ${other}`, { skip }, (t) =>
+  const { stage, other, transport, family = 'ipv4', isStalled } = cell;
+  const when = isStalled ? ' while a fence is frozen' : '';
+  t.test(`${stage}, ${transport} on ${family}: the address of a dead member goes to ${other}${when}`, { skip }, (t) =>
     recycle(t, `rl${i}`, cell),
   );
 }

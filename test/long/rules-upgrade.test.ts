@@ -12,7 +12,8 @@ import { buildRelease, copyDist, type Dist, RELEASED, requireRelease } from '../
 import { type Fence, startFence } from '../lab/fence.ts';
 import { createLab, type Host } from '../lab/lab.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
-import { matches } from '../matches.ts';
+import { lacks, matches } from '../matches.ts';
+import { freeze } from '../netns/hold-kit.ts';
 import { sleep } from '../netns/transparent-kit.ts';
 
 const skip = requireRelease(RELEASED) || requireTools([...LAB_TOOLS, 'go']);
@@ -69,6 +70,15 @@ t.test('an upgrade and a rollback lose no member', { skip }, async (t) => {
     t.equal(count(control, 'leave'), 0, `${when}: the control ring is whole`);
     t.equal(count(ring, 'leave'), 0, `${when}: no member was declared dead`);
   };
+  // memberlist's TCP pings would hide the loss of every datagram, so check the members' logs.
+  const expectReadable = async (step: string) => {
+    const marks = ring.map(({ process }) => process.mark());
+    const thaws = await Promise.all(hosts.map((host) => freeze(t, fences.get(host) as Fence, host)));
+    await expectWhole(hosts[0] as Host, `${step}, with both releases' rules and frozen fences`);
+    for (const thaw of thaws) await thaw();
+    const lines = ring.flatMap(({ process }, i) => process.lines(marks[i]));
+    lacks(t, lines.join('\n'), /not supported/, `${step}: no member gets a scrambled datagram`);
+  };
   // `intercept` keeps the installed rules only if they are the ones that its release would install.
   const interceptAgain = (host: Host) => {
     const fence = fences.get(host) as Fence;
@@ -87,6 +97,7 @@ t.test('an upgrade and a rollback lose no member', { skip }, async (t) => {
       await start(host, dist);
       matches(t, interceptAgain(host), /kept table inet ringfence/, `${step}: ${host.name} has that release's rules`);
       await expectWhole(host, `${step} of the rules of ${host.name}`);
+      if (host === hosts[0]) await expectReadable(step);
     }
   }
   t.strictSame(hosts.map(chainsOf), releasedChains, 'the rollback leaves no chain behind');

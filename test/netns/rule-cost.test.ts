@@ -45,10 +45,10 @@ t.test('rules for each datagram', { skip }, async (t) => {
     t.ok(median > 0 && median <= limit, `${what}: ${median} rules, of at most ${limit}`);
   };
 
-  await expectAtMost(37, 'gossip from a member, through the fence, to the app', () =>
+  await expectAtMost(40, 'gossip from a member, through the fence, to the app', () =>
     ours.gets(/^udp/, () => bare.udp(ours.host.ipv4, SIZE, { prefix: LABELLED })),
   );
-  await expectAtMost(50, 'gossip from the app, through the fence, to a member', () =>
+  await expectAtMost(52, 'gossip from the app, through the fence, to a member', () =>
     bare.gets(/^udp/, () => ours.udp(bare.host.ipv4, SIZE)),
   );
   const send = `const s = require('node:dgram').createSocket('udp4');

@@ -33,6 +33,7 @@ import {
   kernelPathMark,
   type RuleFamily,
 } from './rule-parts.ts';
+import { noteRestoringRules } from './scramble-rules.ts';
 
 /**
  * DSCP values for local use (RFC 2474, pool 2). The rules set them only on packets to known members. Linux chooses a
@@ -60,7 +61,8 @@ export const ANY_DSCP = `{ ${Object.values(DSCP).join(', ')} }`;
 
 export function markReadingChains({ port, failOpen }: HeldFence): readonly string[] {
   const is = (fact: string) => `${FACT} @${fact}_${port}`;
-  const ofFamily = ({ ip, v }: RuleFamily) => {
+  const ofFamily = (family: RuleFamily) => {
+    const { ip, v } = family;
     const note = (verb: string, name: string) => `${verb} @${name}${v}_${port} { ${ip} saddr }`;
     // This rule sees packets without a DSCP mark. If their source address sent DSCP marks earlier, the address may have
     // been reassigned. If such a packet is the handshake of a connection that bypasses the fence, the rule drops it.
@@ -77,6 +79,7 @@ export function markReadingChains({ port, failOpen }: HeldFence): readonly strin
         // their frames must wait for the local fence.
         `${is('translating')} ${ip} dscp ${DSCP.labelled} ${note('delete', 'marking')} ${note('delete', 'away_peers')} return`,
         note('update', 'marking'),
+        ...noteRestoringRules(family, port),
         `${ip} dscp ${DSCP.away} ${note('update', 'away_peers')} return`,
         `${ip} dscp != ${DSCP.late} ${note('delete', 'away_peers')}`,
       ]),
@@ -128,6 +131,7 @@ export function markingChains({ fences, uid, sendsDscp, marks }: HoldOptions): r
         `${FACT} @answeringMarks_${port} ${ip} daddr @needing_marks${v}_${port} ${ip} dscp set ${DSCP.plain}`,
         `${FACT} != @sendingMarks_${port} return`,
         `${ip} daddr != @members${v}_${port} return`,
+        `jump announce${v}_${port}`,
         ...(ringTag === undefined ? [] : tagRules(port, ringTag)),
         `${FACT} != @unlabelled_${port} ${ip} dscp set ${DSCP.labelled} return`,
         `${ip} dscp set ${DSCP.plain}`,
@@ -150,8 +154,8 @@ export function markingChains({ fences, uid, sendsDscp, marks }: HoldOptions): r
   const errorRules = ({ port }: HeldFence) => {
     const isAway = `${FACT} @unlabelled_${port} ${FACT} != @lease_${port}`;
     return [
-      `icmp type destination-unreachable icmp code admin-prohibited ${isAway} ip dscp set ${DSCP.away}`,
-      `icmpv6 type destination-unreachable icmpv6 code admin-prohibited ${isAway} ip6 dscp set ${DSCP.away}`,
+      `icmp type destination-unreachable icmp code admin-prohibited ${isAway} ip dscp set ${DSCP.away} jump announce4_${port}`,
+      `icmpv6 type destination-unreachable icmpv6 code admin-prohibited ${isAway} ip6 dscp set ${DSCP.away} jump announce6_${port}`,
     ];
   };
   return [

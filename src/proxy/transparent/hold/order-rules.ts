@@ -34,11 +34,15 @@ export function orderChains(port: number): readonly string[] {
       on(ORDER.addMember, change('update', 'members')),
       // The nftables set `marking` lists the members that send DSCP marks. Its entries expire after MEMBER_TIMEOUT. In
       // a large ring, two members may exchange no traffic for longer than that. So if the member is already in
-      // `marking`, the `addMember` command also restarts its timeout there.
-      on(ORDER.addMember, `${ip} daddr @marking${v}_${port} ${change('update', 'marking')}`),
+      // `marking`, the `addMember` command also restarts its timeout there. The same holds for `restoring`.
+      ...['marking', 'restoring'].map((name) =>
+        on(ORDER.addMember, `${ip} daddr @${name}${v}_${port} ${change('update', name)}`),
+      ),
       on(ORDER.doubtMember, `${hasNoMarks} ${change('delete', 'members')}`),
       ...[ORDER.addMember, ORDER.doubtMember].map((order) => on(order, `${hasNoMarks} meta mark set 0x0 accept`)),
-      ...['members', 'marking', 'away_peers', 'tagged'].map((name) => on(ORDER.removeMember, change('delete', name))),
+      ...['members', 'marking', 'restoring', 'away_peers', 'tagged'].map((name) =>
+        on(ORDER.removeMember, change('delete', name)),
+      ),
     ];
   };
   const write = (note: KernelNote) =>

@@ -6,8 +6,8 @@
  * the fence. The fence also stores a list of members and some flags (FACTS in messages.ts) in the kernel. Once the
  * lease has expired, the kernel forwards the gossip of those members, if the flags allow it.
  *
- * order-rules.ts executes the fence's commands, mark-rules.ts writes and reads the DSCP marks, and proof-rules.ts
- * learns new members while the fence is down.
+ * order-rules.ts executes the fence's commands, mark-rules.ts writes and reads the DSCP marks, scramble-rules.ts hides
+ * datagrams from reused addresses, and proof-rules.ts learns new members while the fence is down.
  *
  * The fallback cannot take over the connections that the fence has accepted. They close if the fence dies, and stall if
  * it freezes. Alertmanager never closes its TLS connections, so a frozen fence can cost that ring a member.
@@ -46,6 +46,7 @@ import {
   section,
   set,
 } from './rule-parts.ts';
+import { restoreRule, scrambleChains } from './scramble-rules.ts';
 
 /**
  * How long the kernel remembers that a peer's fence is down. During that time, the app's frames to that peer bypass
@@ -132,6 +133,10 @@ export function holdRules(options: HoldOptions): HoldRules {
       section("Act on other fences' proofs while the fence is down", proofs.flatMap(({ chains }) => chains).join('')),
       section('Read and write DSCP marks', [...fences.flatMap(markReadingChains), ...markingChains(options)].join('')),
       section(
+        'Hide datagrams from reused addresses. Empty if the kernel or nft is too old',
+        fences.flatMap(({ port }) => scrambleChains(port, { isEmpty: true })).join(''),
+      ),
+      section(
         'Kernel path: forward connections between members beside a running fence',
         kernelPaths.flatMap(({ chains }) => chains).join(''),
       ),
@@ -178,6 +183,7 @@ export function holdRules(options: HoldOptions): HoldRules {
       ...closedPorts.flatMap(({ input }) => input),
     ],
     inputUdp: [
+      ...each(({ port }) => restoreRule(port)),
       ...each(({ port }) => `udp dport ${port} jump read_marks_${port}`),
       ...each(({ port }) => `udp dport ${port} jump hold_in_${port}`),
     ],
@@ -222,6 +228,7 @@ function setsOf(port: number): readonly string[] {
     ),
     ...addresses('members', MEMBER_TIMEOUT),
     ...addresses('marking', MEMBER_TIMEOUT),
+    ...addresses('restoring', MEMBER_TIMEOUT),
     ...addresses('away_peers', AWAY_TIMEOUT),
     // After the stage is lowered to `observe`, the kernel keeps setting DSCP marks on packets to the members in this
     // set. The entries expire quickly, because someone may have lowered the stage to stop the marks: some networks drop
@@ -255,13 +262,15 @@ function passingChains({ port, failOpen }: HeldFence, sendsDscp: boolean): reado
       ...unlessCutOff,
       ...both(({ ip, v }) => [
         `${ip} daddr @members${v}_${port} ${is('trusting')} goto held_${port}`,
-        `${ip} daddr @members${v}_${port} ${ip} daddr @marking${v}_${port} goto held_${port}`,
+        `${ip} daddr @members${v}_${port} ${ip} daddr @marking${v}_${port} goto held_out_${port}`,
       ]),
     ]),
+    chain(`held_out_${port}`, [`jump scramble_${port}`, `goto held_${port}`]),
     chain(
       `to_away_${port}`,
-      both(({ ip, v }) => [`${is('translating')} ${ip} daddr @away_peers${v}_${port} goto direct_${port}`]),
+      both(({ ip, v }) => [`${is('translating')} ${ip} daddr @away_peers${v}_${port} goto direct_out_${port}`]),
     ),
+    chain(`direct_out_${port}`, [`jump scramble_${port}`, `goto direct_${port}`]),
     chain(`hold_in_${port}`, [
       `${is('lease')} goto from_away_${port}`,
       // The local fence is down, and the local app uses no cluster label. The peer's fence has labelled this

@@ -43,6 +43,7 @@ import {
   renderAllowAll,
   renderRemoval,
   renderRingPortsChange,
+  renderScrambling,
   renderStages,
   renderTables,
   renderWatchOnly,
@@ -247,8 +248,15 @@ async function reuseInstalledRules(
   const installed = variants.find((rules) => ruleset.includes(signatureOf(rules)));
   if (installed === undefined) return false;
   if (isDeepStrictEqual(installedRingPorts(ruleset), ringPortsByFence(options.fences))) return true;
-  const { outcome } = await place.run('nft', ['-f', '-'], renderRingPortsChange(installed));
+  const { outcome } = await loadRules(place, renderRingPortsChange(installed), installed);
   return outcome === 'done';
+}
+
+/** Loads an nftables file, with the optional rules if the kernel and nft accept them. */
+async function loadRules(place: RulesPlace, rules: string, options: InterceptOptions): Promise<ToolResult> {
+  const optional = renderScrambling(options);
+  const result = await place.run('nft', ['-f', '-'], `${rules}\n${optional}`);
+  return result.outcome === 'failed' && optional !== '' ? place.run('nft', ['-f', '-'], rules) : result;
 }
 
 /**
@@ -260,25 +268,24 @@ async function installTables(
   addresses: readonly string[],
   place: RulesPlace,
 ): Promise<string | undefined> {
-  try {
-    await run(place, 'nft', ['-f', '-'], renderTables(options, addresses));
-    return undefined;
-  } catch (error) {
-    const { code, message } = error as StartError;
-    if (code === 'no_net_admin' && options.without === undefined) {
-      // If a pod has its own user namespace, newer kernels refuse rules that modify packets. So retry without the rules
-      // that set DSCP marks.
-      const limit = await installTables({ ...options, without: 'marks' }, addresses, place);
-      return (
-        limit ??
-        'gossip gets no DSCP marks while the fence is down, because the pod has its own user namespace, where nftables rules cannot modify packets'
-      );
-    }
-    const needsHold = options.fences.some(({ whenDown, isObserving }) => whenDown === 'open' || isObserving);
-    if (code !== 'kernel_lacks' || options.without === 'hold' || needsHold) throw error;
-    await installTables({ ...options, without: 'hold' }, addresses, place);
-    return `gossip is dropped while the fence is down, because ${message}`;
+  const rules = renderTables(options, addresses);
+  const result = await loadRules(place, rules, options);
+  if (result.outcome === 'done') return undefined;
+  const error = failure('nft', 'nft -f -', result, rules);
+  const { code, message } = error;
+  if (code === 'no_net_admin' && options.without === undefined) {
+    // If a pod has its own user namespace, newer kernels refuse rules that modify packets. So retry without the rules
+    // that set DSCP marks.
+    const limit = await installTables({ ...options, without: 'marks' }, addresses, place);
+    return (
+      limit ??
+      'gossip gets no DSCP marks while the fence is down, because the pod has its own user namespace, where nftables rules cannot modify packets'
+    );
   }
+  const needsHold = options.fences.some(({ whenDown, isObserving }) => whenDown === 'open' || isObserving);
+  if (code !== 'kernel_lacks' || options.without === 'hold' || needsHold) throw error;
+  await installTables({ ...options, without: 'hold' }, addresses, place);
+  return `gossip is dropped while the fence is down, because ${message}`;
 }
 
 function hasOwnTable({ ruleset }: HostState): boolean {

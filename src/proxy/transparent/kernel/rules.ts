@@ -33,6 +33,7 @@ import type { ProofReceiver } from '../../../core/protocol/member-proof.ts';
 import type { HoldSettings } from '../../contract.ts';
 import { chain, section } from '../hold/rule-parts.ts';
 import { allowAllFacts, endObserving, firstFacts, type HoldRules, holdRules, NO_HOLD_RULES } from '../hold/rules.ts';
+import { scrambleChains } from '../hold/scramble-rules.ts';
 import { hostHooks } from './host-hooks.ts';
 import { COMMENT_PREFIX, interceptionChains } from './interception-rules.ts';
 import { HOST_LAYOUT, type Layout, markText, POD_LAYOUT } from './layout.ts';
@@ -192,10 +193,12 @@ export function renderRules(options: InterceptOptions): string {
   const commands = FAMILY_FLAGS.flatMap((family) =>
     routingCommands(layoutOf(options)).map((command) => [family, ...command]),
   );
+  const scrambling = renderScrambling(options);
   return [
     "nft -f - <<'RULES'",
     renderTables(options),
     'RULES',
+    ...(scrambling === '' ? [] : [`nft -f - <<'RULES' || echo 'skipped the optional rules' >&2`, scrambling, 'RULES']),
     ...commands.map((command) => `ip ${command.join(' ')}`),
     '',
   ].join('\n');
@@ -223,6 +226,16 @@ export function renderTables(options: InterceptOptions, podAddresses: readonly s
 export function renderRingPortsChange(options: InterceptOptions): string {
   const table = `inet ${TABLE}`;
   return [`flush table ${table}`, `table ${table} {${mainChains(options)}\n}`, signatureChain(options)].join('\n');
+}
+
+/**
+ * Returns the optional rules that follow `renderTables` or `renderRingPortsChange`. An older kernel or nft refuses them
+ * (hold/scramble-rules.ts).
+ */
+export function renderScrambling(options: InterceptOptions): string {
+  if (!hasHold(options) || options.without === 'marks') return '';
+  const chains = options.fences.flatMap(({ port }) => scrambleChains(port, { isEmpty: false }));
+  return `table inet ${TABLE} {${chains.join('')}\n}`;
 }
 
 function signatureChain(options: InterceptOptions): string {
