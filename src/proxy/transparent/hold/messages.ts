@@ -20,13 +20,6 @@ export const NUMBER_AT = 8;
 export const NUMBER_BITS = 32;
 export const MESSAGE_BYTES = NUMBER_AT + NUMBER_BITS;
 
-/**
- * A self-test datagram (kernel/self-test.ts) starts with "selftest" in ASCII, followed by MAGIC. If MAGIC is missing,
- * the datagram comes from an earlier Ringfence release. Such a release renews no lease (lease.ts).
- */
-export const SELF_TEST_START = '0x73656c6674657374';
-export const SELF_TEST_MAGIC_AT = 8;
-
 /** How long a renewal lasts. It is below 500 ms, after which Serf retries a failed ping indirectly and over TCP. */
 export const LEASE_MS = 450;
 
@@ -38,8 +31,7 @@ export const SAMPLE_EVERY = 16;
 export const ORDER = {
   /**
    * Renews the lease. The rules acknowledge this only if the flag `greeted` is set. That flag is off after the rules
-   * have been reinstalled, or after an earlier Ringfence release has used them. So if a renewal is not acknowledged,
-   * the fence sends all of its flags and its list of members again.
+   * have been reinstalled. So if a renewal is not acknowledged, the fence sends all of its flags and members again.
    */
   renew: 1,
   /**
@@ -77,7 +69,7 @@ export const ORDER = {
  * off. The exception is `observing`, which is on if the fence starts at `observe`.
  */
 export const FACTS = [
-  /** A fence whose release supports the lease (lease.ts) has contacted these rules. */
+  /** A fence has contacted these rules. */
   'greeted',
   /** The fence's stage is `observe`. If the fence goes down, the kernel lets all traffic pass. */
   'observing',

@@ -8,7 +8,7 @@ import { LEASE_MS } from './messages.ts';
 const HOLD_MISSING: Fault = {
   code: 'hold_missing',
   message:
-    "the nftables rules have no kernel fallback to forward gossip while this fence is down, so members can drop out of the ring. Either an earlier release installed the rules, or the kernel lacks a module. Run this release's `ringfence intercept`, or recreate the pod",
+    'the nftables rules have no kernel fallback to forward gossip while this fence is down, so members can drop out of the ring. The kernel probably lacks a module, which `ringfence intercept` names. Load it, and run that command again or recreate the pod',
 };
 
 /**

@@ -12,7 +12,7 @@ import {
   testOrder,
   writeOrder,
 } from './messages.ts';
-import { chain, FACT, FAMILIES, type HoldOptions, LASTING, payloadField, type RuleFamily } from './rule-parts.ts';
+import { chain, FACT, FAMILIES, type HoldOptions, payloadField, type RuleFamily } from './rule-parts.ts';
 
 /**
  * Returns the chains that count packets. A fence lacks the capability to read nft counters, so the chains count with
@@ -76,12 +76,6 @@ export function orderChains(port: number): readonly string[] {
       on(ORDER.reportPortOpen, fact('delete', 'closed')),
       ...notes,
       'drop',
-    ]),
-    // Fences of earlier Ringfence releases renew no lease. Give such a fence a lease that lasts until the fence dies.
-    // Also clear any state flags (FACTS) that a newer fence has set.
-    chain(`older_fence_${port}`, [
-      `update @lease_${port} { ${FACT} timeout ${LASTING} }`,
-      ...FACTS.map((name) => fact('delete', name)),
     ]),
   ];
 }

@@ -17,15 +17,7 @@ import { markText } from '../kernel/layout.ts';
 import { closedPortRules, closedPortSet, LEFT_TO_KERNEL } from './closed-port.ts';
 import { kernelPathRules, kernelPathSets } from './kernel-path-rules.ts';
 import { ANY_DSCP, DSCP, markingChains, markReadingChains } from './mark-rules.ts';
-import {
-  CLEARED_TO_ALLOW_ALL,
-  FACTS,
-  LEASE_MS,
-  MAGIC,
-  NOTES,
-  SELF_TEST_MAGIC_AT,
-  SELF_TEST_START,
-} from './messages.ts';
+import { CLEARED_TO_ALLOW_ALL, FACTS, LEASE_MS, MAGIC, NOTES } from './messages.ts';
 import { counterChains, orderChains, sharedOrderChains } from './order-rules.ts';
 import { proofRules } from './proof-rules.ts';
 import {
@@ -122,7 +114,6 @@ export function holdRules(options: HoldOptions): HoldRules {
   const drain = each(({ port }) => `ct mark ${heldMark(port)} jump drain_${port}`);
   const ofFence = `meta l4proto udp meta skuid ${uids}`;
   const isOrder = `meta mark { ${toFence}, ${markText(options.marks.toRules)} } ${ofFence} ${payloadField(0, 4)} ${MAGIC}`;
-  const isOlderTest = `${payloadField(0, 8)} ${SELF_TEST_START} ${payloadField(SELF_TEST_MAGIC_AT, 4)} != ${MAGIC}`;
   return {
     sets: fences.flatMap(({ port }) => setsOf(port)).join(''),
     chains: [
@@ -148,12 +139,7 @@ export function holdRules(options: HoldOptions): HoldRules {
     untrackedOutput: [`${isOrder} notrack`],
     connectionMarks: bypassing,
     leaving: options.sendsDscp ? ['jump marks'] : [],
-    orders: [
-      `${isOrder} goto orders`,
-      ...each(
-        ({ port }) => `meta mark ${toFence} ${ofFence} udp dport ${port} ${isOlderTest} jump older_fence_${port}`,
-      ),
-    ],
+    orders: [`${isOrder} goto orders`],
     outputTcp: [
       // A new connection may reuse the ports of a closed one, and would inherit the old conntrack mark. So clear the
       // mark at the SYN.

@@ -38,7 +38,6 @@ import {
   type FencePorts,
   type InterceptOptions,
   layoutOf,
-  OPEN_TABLE,
   ROUTE_METRIC,
   renderAllowAll,
   renderRemoval,
@@ -289,7 +288,7 @@ async function installTables(
 }
 
 function hasOwnTable({ ruleset }: HostState): boolean {
-  return ruleset.includes(`table inet ${TABLE} {`) || ruleset.includes(` ${OPEN_TABLE} {`);
+  return ruleset.includes(`table inet ${TABLE} {`);
 }
 
 function refuse(code: string, why: string | undefined): void {

@@ -123,8 +123,6 @@ export function findClash(fence: Omit<FencePorts, 'fence'>, others: readonly Fen
 }
 
 export const TABLE = 'ringfence';
-/** Earlier Ringfence releases created nftables tables with this name for --fail-open. */
-export const OPEN_TABLE = 'ringfence_open';
 
 /** The preference of a pod's routing rule. On a host it depends on the other rules (host-clashes.ts). */
 export const RULE_PREFERENCE = 100;
@@ -271,13 +269,11 @@ export function renderAllowAll(ruleset: string): string {
 }
 
 /**
- * Returns an nftables file that removes all of Ringfence's tables. It declares each one first, because deleting a table
- * that does not exist fails.
+ * Returns an nftables file that removes Ringfence's table. It declares the table first, because deleting a table that
+ * does not exist fails.
  */
 export function renderRemoval(): string {
-  return [`inet ${TABLE}`, `ip ${OPEN_TABLE}`, `ip6 ${OPEN_TABLE}`]
-    .map((table) => `table ${table} { }\ndelete table ${table}`)
-    .join('\n');
+  return `table inet ${TABLE} { }\ndelete table inet ${TABLE}`;
 }
 
 /**

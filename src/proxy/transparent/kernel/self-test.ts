@@ -6,7 +6,7 @@
 import { randomFillSync } from 'node:crypto';
 import { parseAddress } from '../../../core/protocol/address.ts';
 import { sameBytes } from '../../../core/protocol/label.ts';
-import { MAGIC, SELF_TEST_MAGIC_AT } from '../hold/messages.ts';
+import { MAGIC } from '../hold/messages.ts';
 import { sockaddr } from '../sockaddr.ts';
 import { routeMtu, setTransparent } from '../sockets.ts';
 import { markSocket, SO_BINDTODEVICE, SOCK_DGRAM, SOL_SOCKET, SocketGroup, type Syscalls } from '../syscalls.ts';
@@ -34,7 +34,8 @@ export const RESENDS_MAX = 64;
 export function createNonces(): () => Uint8Array {
   const fence = randomFillSync(Buffer.alloc(FENCE_BYTES));
   fence.set(MARK);
-  fence.writeUInt32BE(MAGIC, SELF_TEST_MAGIC_AT);
+  // Without MAGIC, the rules of 0.4.0 would assume that this fence renews no lease, and turn off the kernel fallback.
+  fence.writeUInt32BE(MAGIC, MARK.length);
   return () => {
     const nonce = randomFillSync(new Uint8Array(NONCE_BYTES));
     nonce.set(fence);
