@@ -202,15 +202,15 @@ export function formatReport(report: CheckReport, context: string | undefined): 
 }
 
 /** Returns the lines that tell the user what was not checked for the rings that passed. */
-function scopeLines({ rings, gateway }: CheckReport): Block[] {
+function scopeLines({ rings, gateway, isOff }: CheckReport): Block[] {
   const passed = rings.filter(({ verdict }) => verdict === 'well');
   if (passed.length === 0) return [];
   // A ring has a stage only if its GossipRing was read and gateways fence all of its members.
   const unguarded = passed.filter(({ stage, members }) => stage === null && members > 1).map(({ ring }) => ring);
   const ports =
-    gateway.fit === 'installed'
+    gateway.fit === 'installed' && !isOff
       ? `Blocked gossip ports cannot be ruled out in ${someOf(unguarded)}. To detect blocked ports, the check needs to read the ring's GossipRing, and gateways must fence every member.`
-      : `Without gateways, the check does not test for blocked gossip ports in ${someOf(unguarded)}. This needs no action.`;
+      : `${isOff ? 'While Ringfence is off' : 'Without gateways'}, the check does not test for blocked gossip ports in ${someOf(unguarded)}. This needs no action.`;
   return [
     '',
     'Only gossip and hash rings were checked, not whether the apps work.',

@@ -264,8 +264,10 @@ function whyNotFenceable({ pod }: PodFacts, { values }: PodAnnotations): string 
   if (pod.hostNetwork) {
     return 'uses hostNetwork, which gateways do not support: run a fence on that node (docs/install/hosts.md)';
   }
-  if (values.fence === false)
-    return `has opted out: the pod or its namespace has the annotation ${ANNOTATION_PREFIX}fence: off`;
+  if (values.fence === false) {
+    const owner = 'fence' in pod.annotations ? 'the pod' : 'its namespace';
+    return `has opted out: ${owner} has the annotation ${ANNOTATION_PREFIX}fence: off`;
+  }
   if (hasSidecar(pod)) return 'already has a fence in a sidecar';
   return undefined;
 }

@@ -99,7 +99,12 @@ t.test('a pod without a fence: why, whose mistake that is, and whether its addre
     [spec({ hostNetwork: true }), /^uses hostNetwork/, false, rings],
     [sidecar('ringfence'), /^already has a fence in a sidecar$/, false, rings],
 
-    [annotation('fence', 'off'), /^has opted out: .* annotation ringfence\.dev\/fence: off$/, false, rings],
+    [
+      annotation('fence', 'off'),
+      /^has opted out: the pod has the annotation ringfence\.dev\/fence: off$/,
+      false,
+      rings,
+    ],
     [annotation('fence', 'no'), /ringfence\.dev\/fence must be one of on, off, true, false, not "no"$/, true, rings],
     [annotation('sends', 'x'), /ringfence\.dev\/sends must be one of none, own, not "x"$/, true, rings],
     [annotation('port', '0'), /^has an invalid annotation: ringfence\.dev\/port must be 1 to 65535/, true, undefined],
@@ -116,6 +121,7 @@ t.test('a pod without a fence: why, whose mistake that is, and whether its addre
     matches(t, found, { fences: [], skipped: { why, isMisconfigured }, rings: expected }, why.source);
     t.equal(found.rings?.length, (expected as unknown[] | undefined)?.length, why.source);
   }
+  matches(t, plan(tempoPod(), '', { fence: 'off' }).skipped, { why: /^has opted out: its namespace has/ });
 });
 
 t.test('a wrong annotation that need not be guessed costs a pod no fence: its ring may have climbed', async (t) => {

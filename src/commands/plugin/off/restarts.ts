@@ -18,14 +18,21 @@ const POLL_MS = 3_000;
 type NamedPod = Pick<Pod, 'namespace' | 'name'>;
 
 export async function printStuckPods(context: SwitchContext, waitEndsMs: number): Promise<void> {
-  note('Checking the pods. Any that need a restart are listed below.');
-  const print = (what: string, finding: Promise<readonly NamedPod[]>) =>
-    finding.then(
-      (pods) => printRestarts(context, `These pods ${what}, and need a restart:`, pods),
-      ({ message }: Error) => context.log(`Could not look for pods that ${what}: ${message}`),
-    );
+  note('Checking whether any pods need a restart.');
+  let hasPrinted = false;
+  const print = async (what: string, finding: Promise<readonly NamedPod[]>) => {
+    try {
+      const pods = await finding;
+      printRestarts(context, `These pods ${what}, and need a restart:`, pods);
+      hasPrinted ||= pods.length > 0;
+    } catch (error) {
+      context.log(`Could not look for pods that ${what}: ${(error as Error).message}`);
+      hasPrinted = true;
+    }
+  };
   await print('still wait for a gateway', findStillWaiting(context, waitEndsMs));
   await print('are still cut off from their ring', findCutOffPods(context));
+  if (!hasPrinted) note('Found no pod that needs a restart.');
 }
 
 export function printRestarts({ kubectl, log }: SwitchContext, heading: string, pods: readonly NamedPod[]): void {
