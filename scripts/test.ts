@@ -27,7 +27,7 @@ import {
 } from './tiers.ts';
 
 const MINUTE_MS = 60_000;
-/** Several times the CPU time of the longest simulated scene, so that a slower machine does not reach it. */
+/** Several times the CPU time of the slowest test, so that a slower machine does not reach it. */
 const QUICK_SILENT_CPU_MS = 90_000;
 /** The share of the random cases that the quick tier tries without `--full` (test/property.ts). */
 const SAMPLE_SHARE = 0.25;

@@ -133,7 +133,6 @@ const STARTS_FIRST = [
   'test/netns/mesh.',
   'test/proxy/flood/kernel-drops.',
   'test/proxy/transparent/tcp/same-tests.',
-  'test/simulation/scenes.',
   'test/simulation/scenes/seeds.',
   'test/simulation/scenes/text-scenes.',
 ];

@@ -1,8 +1,8 @@
-/** A few scenes for `npm test`. The simulation tier, in scenes/, has the others. */
+/** The judge of the scenes passes a protected cluster, and reports a merge in an unprotected one. */
 import t from 'tap';
-import { matches } from '../matches.ts';
-import { playScene } from './play.ts';
-import { readScene } from './scene.ts';
+import { matches } from '../../matches.ts';
+import { playScene } from '../play.ts';
+import { readScene } from '../scene.ts';
 
 t.test('no member is lost when a node joins with a late gateway, and no foreign member gets in', async (t) => {
   const scene = readScene('cluster 3 all, join-node agents 1 30, recycle logs 1 knocking');
