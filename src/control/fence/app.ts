@@ -61,7 +61,7 @@ export class FenceApp implements App {
     return table ?? { outcome: 'failed' };
   }
 
-  async refreshView(): Promise<boolean> {
+  async refreshView({ minRows = 0 } = {}): Promise<boolean> {
     const { settings, env, inspection, tls } = this.#parts;
     // Only a transparent fence reads its app's member table. In listen mode, gossip may be bypassing the fence. A table
     // read directly from the app would hide that, and make a stage change look safe.
@@ -73,6 +73,7 @@ export class FenceApp implements App {
       // table. But the table's size blocks a stage change only after the fence has seen the table in real gossip. Until
       // then, the table that was read here could make advancing look safe.
       if (answer?.outcome !== 'table' || answer.rows.length > tls.streams.limits.pushPullNodes) return false;
+      if (answer.rows.length < minRows) return false;
       inspection.gossip?.appTable({ ...contact, atMs: env.clock.now() }, answer.rows);
       return true;
     });
@@ -105,12 +106,12 @@ export class FenceApp implements App {
   }
 
   /**
-   * If the app was running before its fence started, requests the app's member table once, because the app's next
-   * push/pull may be minutes away. Without a table, the fence cannot declare any stage change safe. Nor can it remove
-   * from gossip a member that has the name of another ring's pod.
+   * Requests the app's member table once, unless gossip shows it first. After a restart of the fence, the app's next
+   * push/pull may be minutes away. Without a table, the kernel fallback lacks the members that only a CIDR allows. The
+   * fence also cannot declare any stage change safe, or remove a member that has the name of another ring's pod.
    */
   start(): void {
-    if (this.#parts.env.foundRunning === true) this.#awaitFirstTable(FIRST_TABLE.checksMax);
+    this.#awaitFirstTable(FIRST_TABLE.checksMax);
   }
 
   stop(): void {
@@ -122,7 +123,8 @@ export class FenceApp implements App {
     this.#cancel = env.clock.after(FIRST_TABLE.everyMs, () => {
       if (inspection.gossip?.tableMs() !== 0 || checksLeft === 0) return;
       if (this.#contact() === undefined) this.#awaitFirstTable(checksLeft - 1);
-      else void this.refreshView();
+      // A new app lists only itself until it has joined. That table would make a stage change look safe.
+      else void this.refreshView({ minRows: env.foundRunning === true ? 1 : 2 });
     });
   }
 

@@ -118,21 +118,27 @@ t.test("a frame gets the table before any gossip is decoded, unless it is a new 
   t.strictSame(names(), [], "the fence's own list is unchanged");
 });
 
-t.test(
-  'a fence asks for the first table only if its app was already running, and gives up after a while',
-  async (t) => {
-    for (const [foundRunning, quietMs] of [
-      [false, 0],
-      [true, 60_000],
-    ] as const) {
-      const { clock, app } = scene(2, 'transparent', foundRunning);
-      await clock.pass(quietMs);
-      app.hasGossiped = true;
-      await clock.pass(5_000);
-      t.equal(app.asked, 0);
-    }
-  },
-);
+t.test('a fence stops waiting for the first table after a while', async (t) => {
+  const { clock, app } = scene();
+  await clock.pass(60_000);
+  app.hasGossiped = true;
+  await clock.pass(5_000);
+  t.equal(app.asked, 0);
+});
+
+t.test('the first table of an app that may be new counts only if it lists another member', async (t) => {
+  for (const [foundRunning, rows, counts] of [
+    [false, [1, 2], true],
+    [false, [1], false],
+    [true, [1], true],
+  ] as const) {
+    const { clock, gossip, app, fenceApp } = scene(2, 'transparent', foundRunning);
+    fenceApp.pushRows = async () => ({ outcome: 'table', rows: rows.map(row) });
+    app.hasGossiped = true;
+    await clock.pass(5_000);
+    t.equal(gossip.tableMs() > 0, counts, `found running: ${foundRunning}, ${rows.length} rows`);
+  }
+});
 
 t.test('a failed request leaves the view as it is', async (t) => {
   const { app, fenceApp, names } = scene();
