@@ -21,7 +21,7 @@ import { CachedPeer } from '../../../src/proxy/judge.ts';
 import { createPacketGate, type PacketGate, passedPacket } from '../../../src/proxy/packets.ts';
 import { createStreams, type Streams } from '../../../src/proxy/tcp/streams.ts';
 import { chunked } from '../../property.ts';
-import { handTimers, makeContext, OWN, type TestContext, withInside } from '../../proxy/harness.ts';
+import { makeContext, OWN, type TestContext, withInside } from '../../proxy/harness.ts';
 import { LIMITS } from '../../proxy/limits.ts';
 import { RING_KEY } from './frames.ts';
 import { Events, MemorySocket } from './sockets.ts';
@@ -96,7 +96,7 @@ export class MemoryFence {
       outbound: createPacketGate(context, 'outbound', 'native'),
     };
     const settings = { transport: 'auto', rejectStreams: 'explain', limits: LIMITS } as const;
-    this.#streams = createStreams(context, settings, undefined, handTimers());
+    this.#streams = createStreams(context, settings, undefined, this.#events.timers);
   }
 
   datagram(direction: Direction, bytes: Buffer): Handled {

@@ -1,9 +1,24 @@
 /** Connections in memory for the stream engine, whose events come in one fixed order. */
 import type { SocketOwner, StreamSocket } from '../../../src/proxy/tcp/socket.ts';
+import type { Timers } from '../../../src/proxy/timers.ts';
 
 /** Events that wait. An owner gets none while a method of its socket runs. */
 export class Events {
   readonly #waiting: (() => void)[] = [];
+
+  /** No time passes, so only timers of 0 ms fire. With those, the fence continues its work on a large message. */
+  readonly timers: Timers = {
+    set: (ms, fire) => {
+      let isCleared = false;
+      if (ms === 0) this.add(() => isCleared || fire());
+      return {
+        refresh() {},
+        clear() {
+          isCleared = true;
+        },
+      };
+    },
+  };
 
   add(event: () => void): void {
     this.#waiting.push(event);

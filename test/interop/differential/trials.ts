@@ -10,7 +10,7 @@ import { MESSAGE_TYPE } from '../../../src/core/protocol/message-type.ts';
 import { decodePushPull, decompressStream } from '../../../src/core/protocol/messages.ts';
 import { OWN } from '../../proxy/harness.ts';
 import { type Handled, MemoryFence } from './fence.ts';
-import { dskitPacket, dskitStream, type Frame, labelHeader, RING_KEY, RING_LABEL } from './frames.ts';
+import { APP_LABEL, dskitPacket, dskitStream, type Frame, labelHeader, RING_KEY, RING_LABEL } from './frames.ts';
 import { askMembers, type Effect, type Question } from './oracle.ts';
 import type { Setup } from './setups.ts';
 
@@ -128,7 +128,8 @@ class WayOut {
 
   /** Undefined for an error message. The rows of a push/pull are sorted, because members shuffle them. */
   #streamMessage(body: Buffer): string | undefined {
-    const decrypted = this.#decrypted(body, openSealedStream);
+    // If the fence cannot decrypt a request, the app's error keeps the app's label for a peer that last used that label.
+    const decrypted = this.#decrypted(body, openSealedStream) ?? withAppLabel(body);
     const opened = decrypted && decompressStream(decrypted.plain);
     if (!opened?.ok) return unreadable(body);
     const { message } = opened.value;
@@ -149,6 +150,11 @@ class WayOut {
     const opened = open(KEYRING, body, OWN);
     return opened.ok ? opened.value : undefined;
   }
+}
+
+function withAppLabel(body: Buffer): { plain: Uint8Array; form: 'app' } | undefined {
+  const opened = openSealedStream(KEYRING, body, Buffer.from(APP_LABEL));
+  return opened.ok ? { plain: opened.value.plain, form: 'app' } : undefined;
 }
 
 /** What follows `prefix`; undefined if the bytes do not begin with it. */
