@@ -6,7 +6,7 @@ import type { Lab } from '../lab/lab.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
 import { matches } from '../matches.ts';
 import { freeze, hasLease, introduce, lists, setUp, startAnswering, talks } from './hold-kit.ts';
-import { commandOf, config, FAMILIES, type Member, OWN, until } from './transparent-kit.ts';
+import { commandOf, config, digest, FAMILIES, type Member, OWN, until } from './transparent-kit.ts';
 
 const skip = requireTools([...LAB_TOOLS, 'setcap']);
 t.jobs = 2;
@@ -52,7 +52,7 @@ for (const stage of ['accept', 'enforce']) {
     );
 
     await newOwner.host.fence(config('observe'), { until: 'ready' });
-    await t.test("the rules of another ring's fence do not restore it", (t) =>
+    await t.test("the rules of another ring's fence at observe do not restore it", (t) =>
       assertArrives(t, ours, newOwner, USER_MESSAGE, SCRAMBLED_USER_MESSAGE),
     );
   });
@@ -75,6 +75,23 @@ t.test("while the receiver's fence is down, and the sender's app bypasses its ow
   }
   await assertArrives(t, ours, peer, USER_MESSAGE, USER_MESSAGE);
   await assertArrives(t, ours, await replacePeer(lab, ours, peer), USER_MESSAGE, SCRAMBLED_USER_MESSAGE);
+});
+
+t.test('a member that sends from an address that it does not advertise stays readable', { skip }, async (t) => {
+  const { ours, peer, fence } = await setUp(t, config('accept'));
+  await talks(t, ours, peer);
+  await freeze(t, fence, ours.host);
+  const second = '10.77.0.200';
+  ours.host.exec('ip', ['address', 'add', `${second}/32`, 'dev', 'eth0']);
+  ours.host.exec('ip', ['route', 'add', peer.host.ipv4, 'dev', 'eth0', 'src', second]);
+  const mark = peer.app.mark();
+  const fromSecond = () => peer.app.lines(mark).filter((line) => line.startsWith(`udp ${second} `));
+  // The kernel fallback drops this address, so a datagram is lost if a busy machine stalls the peer's fence.
+  await until('a datagram arrives', async () => {
+    await ours.udp(peer.host.ipv4, 20);
+    return fromSecond().length > 0;
+  });
+  matches(t, fromSecond()[0], new RegExp(` ${digest(USER_MESSAGE, 20)} `));
 });
 
 t.test('a member whose nft is too old to restore datagrams gets them unchanged', { skip }, async (t) => {

@@ -4,7 +4,7 @@
  * one can introduce our members to another ring.
  *
  * So the sender's rules scramble the datagram's first byte into a message type that memberlist discards. The receiver's
- * rules restore it, but only if the sender is one of their members.
+ * rules restore it, unless that could hand it to another ring's app.
  *
  * Not all members can restore a datagram: that needs Linux 5.16 and nft 1.0.1, and 0.4.0's rules do not do it. Rules
  * that can do it say so in the TTL of every marked packet. Other members get their datagrams unchanged.
@@ -56,7 +56,11 @@ export function scrambleChains(port: number, { isEmpty }: { readonly isEmpty: bo
         ({ ip, v }) => `udp dport ${port} ${ip} daddr @restoring${v}_${port} ${FIRST_BYTE} ${PLAIN} ${FLIP}`,
       ),
     ],
-    restore: FAMILIES.map(({ ip, v }) => `${ip} saddr @members${v}_${port} ${FLIP}`),
+    restore: [
+      // A member may send from an address that it does not advertise. Above `observe`, a running fence checks it.
+      `${FACT} @lease_${port} ${FACT} @sendingMarks_${port} ${FLIP} return`,
+      ...FAMILIES.map(({ ip, v }) => `${ip} saddr @members${v}_${port} ${FLIP}`),
+    ],
     announce4: [`ip ttl set ${ANNOUNCING_TTL}`],
     announce6: [`ip6 hoplimit set ${ANNOUNCING_TTL}`],
   };
