@@ -12,10 +12,14 @@ import { FAMILIES, startMember, until } from './transparent-kit.ts';
 
 const skip = requireTools([...LAB_TOOLS, 'setcap']);
 
-/** The kernel answers a rule with an unknown counter as it answers one with an unknown expression: ENOENT. */
+/**
+ * The kernel answers a rule with an unknown counter as it answers one with an unknown expression: ENOENT. An attempt
+ * runs nft with the optional rules and then without them, so only the first run counts.
+ */
 const nftWithoutTproxy = (attemptsDirectory: string) => `#!/bin/sh
-[ "$1" != -f ] || mkdir ${attemptsDirectory}/$$
-sed -E '/^ *#/!s/^(.* )tproxy /counter name absent &/' | /usr/sbin/nft "$@"
+rules=$(cat)
+case $rules in *@ih*) mkdir ${attemptsDirectory}/$$ ;; esac
+printf '%s\\n' "$rules" | sed -E '/^ *#/!s/^(.* )tproxy /counter name absent &/' | /usr/sbin/nft "$@"
 `;
 
 t.test('a kernel without nft_tproxy', { skip }, async (t) => {
