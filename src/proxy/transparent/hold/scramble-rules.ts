@@ -4,10 +4,10 @@
  * one can introduce our members to another ring.
  *
  * So the sender's rules scramble the datagram's first byte into a message type that memberlist discards. The receiver's
- * rules restore it, unless that could hand it to another ring's app.
+ * rules restore it if the sender is a member, or if a running fence above `observe` will apply its allowlist.
  *
  * Not all members can restore a datagram: that needs Linux 5.16 and nft 1.0.1, and 0.4.0's rules do not do it. Rules
- * that can do it say so in the TTL of every marked packet. Other members get their datagrams unchanged.
+ * that can do it say so in their packets' TTL, above `observe`. Other members get their datagrams unchanged.
  */
 import { MESSAGE_TYPE } from '../../../core/protocol/message-type.ts';
 import { TCP_OR_UDP } from '../kernel/ports.ts';
