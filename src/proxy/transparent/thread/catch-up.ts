@@ -17,8 +17,11 @@ export const STALL_MS = LEASE_MS - RENEW_EVERY_MS;
 export const READ_EVENTS_MS = 10;
 /** How long a change to a pod takes to reach the fences' rules. The allowlist applies changes in batches. */
 export const APPLY_MS = 100;
-/** The longest wait for the main thread to read the events. */
-const READ_MAX_MS = 300;
+/**
+ * The main thread may take as long to read the events as the stall lasted, up to this limit. A long stall leaves it
+ * more work, and the machine is often still busy.
+ */
+const READ_MAX_MS = 2_000;
 /** The longest further wait, if a pod has changed or the API server must confirm a deletion. */
 const UPDATE_MAX_MS = 1_000;
 
@@ -31,12 +34,26 @@ export interface PodUpdates extends PodRequests {
   changedMs(): number;
 }
 
-/** Blocks the engine thread. `ask` must pass its argument to `catchUpWithPods` in the main thread. */
-export function awaitPods(ask: (progress: Int32Array) => void): void {
+/** Must pass its arguments to `catchUpWithPods` in the main thread. */
+type AskMainThread = (stallMs: number, progress: Int32Array) => void;
+
+/** Blocks the engine thread. */
+export function awaitPods(stallMs: number, ask: AskMainThread): void {
+  const startMs = performance.now();
+  const limitMs = askAndWait(stallMs, ask);
+  const waitedMs = performance.now() - startMs;
+  // The process stalled again during the wait. Repeat it only once, or a starved gateway would never forward anything.
+  if (waitedMs >= limitMs + STALL_MS) askAndWait(stallMs + waitedMs, ask);
+}
+
+/** Returns the time limit that applied to the wait. */
+function askAndWait(stallMs: number, ask: AskMainThread): number {
   const progress = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
-  ask(progress);
-  Atomics.wait(progress, 0, CATCH_UP.reading, READ_MAX_MS);
-  Atomics.wait(progress, 0, CATCH_UP.updating, UPDATE_MAX_MS);
+  const readLimitMs = Math.min(stallMs, READ_MAX_MS);
+  ask(stallMs, progress);
+  Atomics.wait(progress, 0, CATCH_UP.reading, readLimitMs);
+  const wasUpdating = Atomics.wait(progress, 0, CATCH_UP.updating, UPDATE_MAX_MS) !== 'not-equal';
+  return readLimitMs + (wasUpdating ? UPDATE_MAX_MS : 0);
 }
 
 export async function catchUpWithPods(stallMs: number, pods: PodUpdates, progress: Int32Array): Promise<void> {

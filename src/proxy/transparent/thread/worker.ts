@@ -77,7 +77,8 @@ class EngineWorker {
 
   #catchUp(stallMs: number): void {
     // Only a gateway learns that a pod was deleted.
-    if (this.#thread.pods.revision > 0) awaitPods((progress) => this.#post({ type: 'stalled', stallMs, progress }));
+    if (this.#thread.pods.revision > 0)
+      awaitPods(stallMs, (ms, progress) => this.#post({ type: 'stalled', stallMs: ms, progress }));
     this.#readMessages();
   }
 

@@ -2,6 +2,7 @@ import t from 'tap';
 import { PODS_GAP_MS } from '../../../../src/inputs/discovery/admission.ts';
 import {
   APPLY_MS,
+  awaitPods,
   CATCH_UP,
   catchUpWithPods,
   type PodUpdates,
@@ -38,4 +39,27 @@ t.test('or until the API server has confirmed a deletion', async (t) => {
   respond();
   await done;
   t.equal(progress[0], CATCH_UP.done);
+});
+
+t.test('after a longer stall, a slow main thread gets more time', async (t) => {
+  const wait = t.capture(Atomics, 'wait', () => 'not-equal');
+  for (const stallMs of [300, 1_500, 60_000]) awaitPods(stallMs, () => {});
+  const readLimits = wait().flatMap(({ args: [, , value, limitMs] }) => (value === CATCH_UP.reading ? [limitMs] : []));
+  t.strictSame(readLimits, [300, 1_500, 2_000]);
+});
+
+t.test('a stall during the wait repeats it once', async (t) => {
+  let nowMs = 0;
+  t.capture(performance, 'now', () => nowMs);
+  const stallsReported = (waitMs: number) => {
+    const stalls: number[] = [];
+    awaitPods(300, (stallMs, progress) => {
+      stalls.push(stallMs);
+      nowMs += waitMs;
+      progress[0] = CATCH_UP.done;
+    });
+    return stalls;
+  };
+  t.strictSame(stallsReported(300), [300]);
+  t.strictSame(stallsReported(1_000), [300, 1_300]);
 });
