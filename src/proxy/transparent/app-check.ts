@@ -6,6 +6,7 @@ import { type Clock, every } from '../../base/process/clock.ts';
 import { type AppHealth, appSeals } from '../app.ts';
 import type { FenceContext } from '../contract.ts';
 import { type AppListeners, evaluateListeners, NO_LISTENERS, wrongUserText } from './app-listeners.ts';
+import { watchAppStart } from './app-start.ts';
 import { nameOfUser } from './kernel/users.ts';
 import type { TransparentOptions } from './options.ts';
 import { findListeners, type ListeningSocket } from './socket-tables.ts';
@@ -42,7 +43,11 @@ export class AppCheck {
    * function that stops the checks.
    */
   start(clock: Clock, isClosedNow: () => boolean, onChecked?: (isPortClosed: boolean) => void): () => void {
-    this.#onChecked = onChecked;
+    const appStart = watchAppStart(clock, isClosedNow, () => void this.check());
+    this.#onChecked = (isPortClosed) => {
+      onChecked?.(isPortClosed);
+      appStart.note(isPortClosed);
+    };
     void this.check();
     const stop = every(clock, APP_CHECK_MS, () => {
       const isUp = this.isListening() && this.#health.up() === true;
@@ -50,6 +55,7 @@ export class AppCheck {
     });
     return () => {
       stop();
+      appStart.stop();
       this.#onChecked = undefined;
     };
   }
