@@ -105,7 +105,9 @@ t.test('a member whose nft is too old to restore datagrams gets them unchanged',
   const [node, entry] = commandOf(peersFence.process().pid);
   const intercept = [`PATH=${dirname(oldNft)}`, node, entry, 'intercept', '-c', peersFence.configFile];
   peer.host.exec('nft', ['delete table inet ringfence']);
-  matches(t, peer.host.exec('env', intercept), /installed table inet ringfence/);
+  const output = peer.host.exec('env', intercept);
+  matches(t, output, /installed table inet ringfence/);
+  matches(t, output, /WARNING: a reused address can read UDP gossip .* \(nft: syntax error/);
   await introduce(peer, ours);
   await talks(t, ours, peer);
 

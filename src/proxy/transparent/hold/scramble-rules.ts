@@ -48,21 +48,22 @@ export function restoreRule(port: number): string {
  * kernel. An optional second part of the nftables file adds their rules.
  */
 export function scrambleChains(port: number, { isEmpty }: { readonly isEmpty: boolean }): readonly string[] {
-  const rulesByChain = {
-    scramble: [
-      // With `trusting`, a member must stay reachable after its rules are removed.
-      `${FACT} @trusting_${port} return`,
-      ...FAMILIES.map(
-        ({ ip, v }) => `udp dport ${port} ${ip} daddr @restoring${v}_${port} ${FIRST_BYTE} ${PLAIN} ${FLIP}`,
-      ),
-    ],
-    restore: [
-      // A member may send from an address that it does not advertise. Above `observe`, a running fence checks it.
-      `${FACT} @lease_${port} ${FACT} @sendingMarks_${port} ${FLIP} return`,
-      ...FAMILIES.map(({ ip, v }) => `${ip} saddr @members${v}_${port} ${FLIP}`),
-    ],
-    announce4: [`ip ttl set ${ANNOUNCING_TTL}`],
-    announce6: [`ip6 hoplimit set ${ANNOUNCING_TTL}`],
-  };
-  return Object.entries(rulesByChain).map(([name, rules]) => chain(`${name}_${port}`, isEmpty ? [] : rules));
+  const scramble = [
+    // With `trusting`, a member must stay reachable after its rules are removed.
+    `${FACT} @trusting_${port} return`,
+    ...FAMILIES.map(
+      ({ ip, v }) => `udp dport ${port} ${ip} daddr @restoring${v}_${port} ${FIRST_BYTE} ${PLAIN} ${FLIP}`,
+    ),
+  ];
+  const restore = [
+    // A member may send from an address that it does not advertise. Above `observe`, a running fence checks it.
+    `${FACT} @lease_${port} ${FACT} @sendingMarks_${port} ${FLIP} return`,
+    ...FAMILIES.map(({ ip, v }) => `${ip} saddr @members${v}_${port} ${FLIP}`),
+  ];
+  const declare = (name: string, rules: readonly string[]) => chain(`${name}_${port}`, isEmpty ? [] : rules);
+  return [
+    declare('scramble', scramble),
+    declare('restore', restore),
+    ...FAMILIES.map((family) => declare(`announce${family.v}`, [`${ttlOf(family)} set ${ANNOUNCING_TTL}`])),
+  ];
 }

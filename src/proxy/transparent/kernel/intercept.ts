@@ -247,15 +247,25 @@ async function reuseInstalledRules(
   const installed = variants.find((rules) => ruleset.includes(signatureOf(rules)));
   if (installed === undefined) return false;
   if (isDeepStrictEqual(installedRingPorts(ruleset), ringPortsByFence(options.fences))) return true;
-  const { outcome } = await loadRules(place, renderRingPortsChange(installed), installed);
-  return outcome === 'done';
+  const { result } = await loadRules(place, renderRingPortsChange(installed), installed);
+  return result.outcome === 'done';
 }
 
-/** Loads an nftables file, with the optional rules if the kernel and nft accept them. */
-async function loadRules(place: RulesPlace, rules: string, options: InterceptOptions): Promise<ToolResult> {
+/** Loads an nftables file, with the optional rules unless nft refuses them. `limit` then describes the effect. */
+async function loadRules(
+  place: RulesPlace,
+  rules: string,
+  options: InterceptOptions,
+): Promise<{ readonly result: ToolResult; readonly limit?: string }> {
   const optional = renderScrambling(options);
   const result = await place.run('nft', ['-f', '-'], `${rules}\n${optional}`);
-  return result.outcome === 'failed' && optional !== '' ? place.run('nft', ['-f', '-'], rules) : result;
+  // A timeout is not a refusal, and must not leave the member with weaker rules.
+  const refusal = result.outcome === 'failed' ? /Error: (.*)/.exec(result.why)?.[1] : undefined;
+  if (refusal === undefined || optional === '') return { result };
+  return {
+    result: await place.run('nft', ['-f', '-'], rules),
+    limit: `a reused address can read UDP gossip while the fence is down, because hiding it needs Linux 5.16 and nft 1.0.1 (nft: ${refusal})`,
+  };
 }
 
 /**
@@ -268,16 +278,15 @@ async function installTables(
   place: RulesPlace,
 ): Promise<string | undefined> {
   const rules = renderTables(options, addresses);
-  const result = await loadRules(place, rules, options);
-  if (result.outcome === 'done') return undefined;
+  const { result, limit } = await loadRules(place, rules, options);
+  if (result.outcome === 'done') return limit;
   const error = failure('nft', 'nft -f -', result, rules);
   const { code, message } = error;
   if (code === 'no_net_admin' && options.without === undefined) {
     // If a pod has its own user namespace, newer kernels refuse rules that modify packets. So retry without the rules
     // that set DSCP marks.
-    const limit = await installTables({ ...options, without: 'marks' }, addresses, place);
     return (
-      limit ??
+      (await installTables({ ...options, without: 'marks' }, addresses, place)) ??
       'gossip gets no DSCP marks while the fence is down, because the pod has its own user namespace, where nftables rules cannot modify packets'
     );
   }
