@@ -21,10 +21,15 @@ const FIRST_TABLE = { everyMs: 1_000, checksMax: 30 } as const;
 
 type Parts = ConnectionParts & Pick<FenceParts, 'inspection' | 'counterBuffers'>;
 
+interface RequestedTable {
+  readonly contact: AppContact;
+  readonly rows: readonly PushPullNode[];
+}
+
 export class FenceApp implements App {
   readonly #parts: Parts;
   readonly #admission: Pick<FenceAdmission, 'expected'>;
-  readonly #dedupe = createSingleFlight<boolean>();
+  readonly #dedupe = createSingleFlight<RequestedTable | undefined>();
   #cancel = () => {};
   #recheckedMs = 0;
 
@@ -61,22 +66,31 @@ export class FenceApp implements App {
     return table ?? { outcome: 'failed' };
   }
 
-  async refreshView({ minRows = 0 } = {}): Promise<boolean> {
-    const { settings, env, inspection, tls } = this.#parts;
+  async refreshView(): Promise<boolean> {
+    const table = await this.#requestTable();
+    if (table !== undefined) this.#record(table);
+    return table !== undefined;
+  }
+
+  async #requestTable(): Promise<RequestedTable | undefined> {
+    const { settings, tls } = this.#parts;
     // Only a transparent fence reads its app's member table. In listen mode, gossip may be bypassing the fence. A table
     // read directly from the app would hide that, and make a stage change look safe.
     const contact = settings.current.mode.kind === 'transparent' ? this.#contact() : undefined;
-    if (contact === undefined) return false;
+    if (contact === undefined) return undefined;
     return this.#dedupe('', async () => {
       const answer = await this.table(contact).catch(() => undefined);
       // Ignore a member table with more rows than `limits.pushPullNodes`. At `accept`, the fence would reject such a
       // table. But the table's size blocks a stage change only after the fence has seen the table in real gossip. Until
       // then, the table that was read here could make advancing look safe.
-      if (answer?.outcome !== 'table' || answer.rows.length > tls.streams.limits.pushPullNodes) return false;
-      if (answer.rows.length < minRows) return false;
-      inspection.gossip?.appTable({ ...contact, atMs: env.clock.now() }, answer.rows);
-      return true;
+      if (answer?.outcome !== 'table' || answer.rows.length > tls.streams.limits.pushPullNodes) return undefined;
+      return { contact, rows: answer.rows };
     });
+  }
+
+  #record({ contact, rows }: RequestedTable): void {
+    const { env, inspection } = this.#parts;
+    inspection.gossip?.appTable({ ...contact, atMs: env.clock.now() }, rows);
   }
 
   async tableForFrame(peerAddress: string, transportBefore?: MemberTransport): Promise<PushPullAnswer | undefined> {
@@ -123,9 +137,15 @@ export class FenceApp implements App {
     this.#cancel = env.clock.after(FIRST_TABLE.everyMs, () => {
       if (inspection.gossip?.tableMs() !== 0 || checksLeft === 0) return;
       if (this.#contact() === undefined) this.#awaitFirstTable(checksLeft - 1);
-      // A new app lists only itself until it has joined. That table would make a stage change look safe.
-      else void this.refreshView({ minRows: env.foundRunning === true ? 1 : 2 });
+      else void this.#readFirstTable();
     });
+  }
+
+  async #readFirstTable(): Promise<void> {
+    const table = await this.#requestTable();
+    if (table === undefined) return;
+    // A new app lists only itself until it has joined. That table would make a stage change look safe.
+    if (this.#parts.env.foundRunning === true || table.rows.length > 1) this.#record(table);
   }
 
   /**
