@@ -1,6 +1,8 @@
 /** The check of a cluster, from the API server's answers to the verdict on each ring. */
 
 import t from 'tap';
+import { render } from '../../../src/base/terminal/layout.ts';
+import { formatReport } from '../../../src/commands/cli/check.ts';
 import { surveyPods, withNamespaces } from '../../../src/modes/gateway/members/survey.ts';
 import { LABEL_CHANGE_RISK } from '../../../src/report/handover/app-settings.ts';
 import { matches } from '../../matches.ts';
@@ -221,7 +223,9 @@ t.test('the verdicts Off and Uninstalled claim no leftover rules', async (t) => 
     removal: { command: /kubectl ringfence off/ },
   });
   const off = { rings: [{ verdict: 'well', stage: null }], isOff: true, removal: null };
-  matches(t, await check(t, { pods, gossiprings: marked('Off'), bindings: [binding()] }), off);
+  const report = await check(t, { pods, gossiprings: marked('Off'), bindings: [binding()] });
+  matches(t, report, off);
+  matches(t, render(formatReport(report, undefined)), /While Ringfence is off, the check does not test for blocked/);
   matches(t, await check(t, { pods: [...pods, played(gatewayPod('node-1'))], gossiprings: marked('Off') }), off);
 });
 
