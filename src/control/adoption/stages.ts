@@ -135,7 +135,8 @@ const BUSY_WHY = 'another stage change is in progress: try again';
 const AWAITING_RESPONSES_WHY =
   'the stage change looks safe, but some members have not responded to the final check yet: try again in 30 s';
 const LOWERED_WHY = "this fence's stage was lowered manually, so it must be advanced manually";
-const MISSED_BY = 'an earlier ringfence stage --fleet command, which this fence had missed';
+/** The command may still be running, and about to reach this fence too. */
+const MISSED_BY = 'a ringfence stage --fleet command that another fence reported';
 
 export function createStageMachine(options: StageMachineOptions): OwnedStageMachine {
   const { clock } = options;

@@ -110,7 +110,7 @@ t.test('the emergency command reaches a fence that was down, and outlasts restar
   const late = await run(t, other);
   matches(t, await adoption(other), { stage: 'enforce', starting: false });
   await pushPull(other, first.address);
-  await said(late, /^stage lowered from enforce to observe by an earlier ringfence stage --fleet command/);
+  await said(late, /^stage lowered from enforce to observe by a ringfence stage --fleet command that another fence/);
   await eventually('it is stored', async () =>
     readFileSync(join(other.dir, `${other.address}.json`), 'utf8').includes('"down"'),
   );
