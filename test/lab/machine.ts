@@ -12,9 +12,9 @@ const ENVIRONMENT = ['PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sb
 export interface Machine {
   readonly host: Host;
   /** Runs a script as root, to its first failing command. */
-  attempt(script: string): Promise<{ readonly ok: boolean; readonly output: string }>;
+  attempt(script: string, timeoutMs?: number): Promise<{ readonly ok: boolean; readonly output: string }>;
   /** The same; it rejects with the output when the script fails. */
-  sh(script: string): Promise<string>;
+  sh(script: string, timeoutMs?: number): Promise<string>;
   /** Ends all its processes at once, and takes the host off the network. The disk stays. */
   cutPower(): Promise<void>;
 }
@@ -35,9 +35,10 @@ export async function bootMachine(host: Host, disk: string): Promise<Machine> {
   const namespaces = ['--mount', '--pid', '--uts', '--ipc', '--cgroup'];
   const boot = `kill -STOP $$; exec unshare ${namespaces.join(' ')} --fork --kill-child "$0" "$1"`;
   const parent = host.spawn('sh', ['-c', boot, INIT, disk]);
-  const attempt = (script: string) => {
+  const attempt = (script: string, timeoutMs?: number) => {
     const [init = ''] = readFileSync(`/proc/${parent.pid}/task/${parent.pid}/children`, 'utf8').split(' ');
-    return host.run('nsenter', ['--target', init, ...namespaces, 'env', '-i', ...ENVIRONMENT, 'bash', '-ec', script]);
+    const shell = ['env', '-i', ...ENVIRONMENT, 'bash', '-ec', script];
+    return host.run('nsenter', ['--target', init, ...namespaces, ...shell], timeoutMs);
   };
   const cutPower = async () => {
     await host.remove();
@@ -62,8 +63,8 @@ export async function bootMachine(host: Host, disk: string): Promise<Machine> {
     host,
     attempt,
     cutPower,
-    async sh(script) {
-      const { ok, output } = await attempt(script);
+    async sh(script, timeoutMs) {
+      const { ok, output } = await attempt(script, timeoutMs);
       if (!ok) throw new Error(`on ${host.name}, this failed:\n${script}\n${output}`);
       return output;
     },

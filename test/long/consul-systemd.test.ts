@@ -28,6 +28,8 @@ const TOKEN = 'a-token-of-the-lab';
 const NEW_KEY = Buffer.alloc(32, 8).toString('base64');
 const OPEN_PORTS = '8300, 8301, 8302, 9746';
 const ALL = 'a1 a2 a3';
+/** Two of the three steps to `enforce` can each wait for a whole `memory.window`. */
+const ROLLOUT_MAX_MS = 2 * 1_000 * Number.parseInt(WINDOW, 10) + PATIENCE_MS;
 const AGAINST_SPOOFING =
   'table inet vpn { chain input { type filter hook input priority filter; iif "lo" fib saddr type != local drop; }; }';
 const IS_BLOCKED = /gossip\s+cannot\s+pass\s+through\s+the\s+fence/;
@@ -158,7 +160,7 @@ t.test('docs/install/hosts.md under systemd', { skip }, async (t) => {
   /** Moves both rings to `stage`, and checks that every fence has reached it. */
   const moveTo = async (stage: string) => {
     for (const ring of ['consul.prod.dc1', 'consul.prod.wan'])
-      await first.sh(`RINGFENCE_TOKEN=${TOKEN} ringfence stage ${stage} --fleet --wait --ring ${ring}`);
+      await first.sh(`RINGFENCE_TOKEN=${TOKEN} ringfence stage ${stage} --fleet --wait --ring ${ring}`, ROLLOUT_MAX_MS);
     for (const machine of machines) await isAt(stage, machine);
   };
   await moveTo('enforce');

@@ -37,6 +37,8 @@ const RANDOM_NAMES = /(notes\[\]|findings\[\]\.(text|subject)|facts\[Fences\]\.v
 
 /** A foreign member is introduced by gossip or by a push/pull, whichever comes first. */
 const RANDOM_VALUE = /\.broughtBy\.(answer|direction|kind|message)$/;
+/** Present only if a fence happened to delay a frame. */
+const RANDOM_KEY = /\.view\.lastInterference$/;
 const INTRODUCTION = /an? (?:alive message|push\/pull(?: \w+)?) from (\S+) \(\w+ \w+,/g;
 
 /** Keeps addresses and the names of members. The age of an answer is dropped, because it is told only once the answer is old. */
@@ -60,6 +62,7 @@ function linesOf(value: unknown, path: string): readonly string[] {
   if (typeof value === 'object' && value !== null) {
     return Object.entries(value).flatMap(([key, inner]) => linesOf(inner, `${path}.${key}`));
   }
+  if (RANDOM_KEY.test(path)) return [];
   if (RANDOM_VALUE.test(path)) return [path];
   const text = EXACT_PATH.test(path) ? `${value}` : masked(JSON.stringify(value));
   return [`${path} = ${RANDOM_NAMES.test(path) ? text.replace(/\d+/g, '#') : text}`];
