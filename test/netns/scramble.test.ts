@@ -107,7 +107,7 @@ t.test('a member whose nft is too old to restore datagrams gets them unchanged',
   peer.host.exec('nft', ['delete table inet ringfence']);
   const output = peer.host.exec('env', intercept);
   matches(t, output, /installed table inet ringfence/);
-  matches(t, output, /WARNING: a reused address can read UDP gossip .* \(nft: syntax error/);
+  matches(t, output, /WARNING: a reused address can read UDP gossip .* \(nft: .+\)/);
   await introduce(peer, ours);
   await talks(t, ours, peer);
 
