@@ -18,7 +18,7 @@ jobs:
     # Debian machine that runs jobs as root, and has Node.js 26 and micromamba.
     runs-on: [self-hosted, linux, x64]
     # The first run also builds the Go programs, and downloads the kernels and the programs of the nodes.
-    timeout-minutes: 240
+    timeout-minutes: 540
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
