@@ -18,10 +18,10 @@ export const READ_EVENTS_MS = 10;
 /** How long a change to a pod takes to reach the fences' rules. The allowlist applies changes in batches. */
 export const APPLY_MS = 100;
 /**
- * The main thread may take as long to read the events as the stall lasted, up to this limit. A long stall leaves it
- * more work, and the machine is often still busy.
+ * The main thread may take as long to read the events as the stall lasted, within these limits. A long stall leaves
+ * it more work, and the machine is often still busy.
  */
-const READ_MAX_MS = 2_000;
+const READ_MS = { min: 300, max: 2_000 } as const;
 /** The longest further wait, if a pod has changed or the API server must confirm a deletion. */
 const UPDATE_MAX_MS = 1_000;
 
@@ -49,7 +49,7 @@ export function awaitPods(stallMs: number, ask: AskMainThread): void {
 /** Returns the time limit that applied to the wait. */
 function askAndWait(stallMs: number, ask: AskMainThread): number {
   const progress = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
-  const readLimitMs = Math.min(stallMs, READ_MAX_MS);
+  const readLimitMs = Math.min(Math.max(stallMs, READ_MS.min), READ_MS.max);
   ask(stallMs, progress);
   Atomics.wait(progress, 0, CATCH_UP.reading, readLimitMs);
   const wasUpdating = Atomics.wait(progress, 0, CATCH_UP.updating, UPDATE_MAX_MS) !== 'not-equal';

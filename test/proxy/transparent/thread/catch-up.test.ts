@@ -43,9 +43,9 @@ t.test('or until the API server has confirmed a deletion', async (t) => {
 
 t.test('after a longer stall, a slow main thread gets more time', async (t) => {
   const wait = t.capture(Atomics, 'wait', () => 'not-equal');
-  for (const stallMs of [300, 1_500, 60_000]) awaitPods(stallMs, () => {});
+  for (const stallMs of [10, 300, 1_500, 60_000]) awaitPods(stallMs, () => {});
   const readLimits = wait().flatMap(({ args: [, , value, limitMs] }) => (value === CATCH_UP.reading ? [limitMs] : []));
-  t.strictSame(readLimits, [300, 1_500, 2_000]);
+  t.strictSame(readLimits, [300, 300, 1_500, 2_000]);
 });
 
 t.test('a stall during the wait repeats it once', async (t) => {
