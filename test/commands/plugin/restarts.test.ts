@@ -1,4 +1,4 @@
-/** The last lines of `off`. test/long/nodes-off.test.ts has pods that do need a restart. */
+/** The last lines of `off`. test/long/nodes-off-unaware.test.ts has a pod that does need a restart. */
 import t, { type Test } from 'tap';
 import { SYSTEM_CLOCK } from '../../../src/base/process/clock.ts';
 import type { SwitchContext } from '../../../src/commands/plugin/off/context.ts';
