@@ -68,6 +68,7 @@ const round = createPinger({
     },
   },
   counterBuffers: () => [],
+  onBroadcasts() {},
 }).round();
 if (round === undefined) throw new Error('nobody can be asked');
 const said = ({ outcome, ...rest }: PingResult) => ('label' in rest ? `${outcome} ${rest.label}` : outcome);

@@ -106,6 +106,7 @@ export function composeAdoption(parts: FenceParts, admission: FenceAdmission, be
   const probes = createProbes(parts, {
     transportBefore: before.transport,
     pace,
+    own,
     stage: () => machine.stage(),
     stageSinceMs: () => machine.sinceMs(),
     targets: () => evidence.targets(),

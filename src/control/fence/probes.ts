@@ -6,7 +6,9 @@ import type { RingMemory } from '../adoption/state-format.ts';
 import { type AdminAnswer, createAdminClient, createFleet, type Fleet, RECHECK } from '../probe/fleet.ts';
 import { createPinger } from '../probe/ping.ts';
 import { createProber, type Pinger, type Prober } from '../probe/prober.ts';
+import { createBroadcastRelay } from './broadcast-relay.ts';
 import type { FenceEvidence } from './evidence.ts';
+import type { OwnAddresses } from './own-addresses.ts';
 import type { Pace } from './pace.ts';
 import type { FenceParts } from './parts.ts';
 
@@ -31,6 +33,7 @@ export interface Probes {
 
 interface ProbesOptions extends Pick<FenceEvidence, 'targets' | 'pingTargets' | 'firstBlocker'> {
   readonly pace: Pace;
+  readonly own: OwnAddresses;
   stage(): Stage;
   stageSinceMs(): number;
   /** Receives every response of another fence, before the code that sent the query does. */
@@ -44,13 +47,17 @@ export function createProbes(
     FenceParts,
     'ring' | 'env' | 'tls' | 'settings' | 'labels' | 'inspection' | 'context' | 'counterBuffers' | 'rest'
   >,
-  { pace, stage, stageSinceMs, targets, pingTargets, firstBlocker, onAnswer, transportBefore }: ProbesOptions,
+  { pace, own, stage, stageSinceMs, targets, pingTargets, firstBlocker, onAnswer, transportBefore }: ProbesOptions,
 ): Probes {
   const { context, ring, settings } = parts;
   const { intervalMs, quota, responseTtlMs, canPostponeRound } = pace;
   const onNews = (): void => parts.rest.noteChange();
   const { clock, network, adminPort, commandToken, isPod } = parts.env;
   const { mode, encryption } = settings.current;
+  const localAppAddress = (): string | undefined => {
+    const advertised = parts.inspection.gossip?.appAddress();
+    return advertised !== undefined && own.has(advertised) ? advertised : undefined;
+  };
   const pinger = createPinger({
     config: {
       mode,
@@ -65,6 +72,7 @@ export function createProbes(
     network,
     counterBuffers: parts.counterBuffers,
     transportBefore,
+    onBroadcasts: createBroadcastRelay({ mode, context, network, localAppAddress }),
   });
   const adminClient = createAdminClient({ network, port: adminPort, clock, writeToken: commandToken });
   const queryAdmin = async (address: string): Promise<AdminAnswer> => {

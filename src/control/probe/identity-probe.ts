@@ -48,9 +48,9 @@ export interface IdentityProbeOptions {
   round(): PingRound | undefined;
   /**
    * Other ways to confirm that one of our members has the address, ordered from the cheapest to the most expensive.
-   * Their promises never reject.
+   * `lacksKey` is true if the peer has just used a gossip key that the fence does not have. The promises never reject.
    */
-  readonly secondaryChecks: readonly ((address: string) => Promise<boolean>)[];
+  readonly secondaryChecks: readonly ((address: string, lacksKey: boolean) => Promise<boolean>)[];
   /**
    * Shares probes with the ring's other fences in this process. It is used only for the probes that wait longer for a
    * slow member (`isPatient`), because those are frequent.
@@ -83,18 +83,20 @@ export function createIdentityProbe({
   times: hurriedTimes = DEFAULT_LOOKUP_TIMES,
 }: IdentityProbeOptions): IdentityProbe {
   const probeNow = (address: string, named: readonly ProbeTarget[], isPatient: boolean): Promise<IdentityOutcome> => {
+    let lacksKey = false;
     const pingMembers = async (): Promise<IdentityOutcome> => {
-      // Ping only over TCP. memberlist piggybacks broadcasts on its response to a UDP ping. It would count those
-      // broadcasts as sent, although only this probe received them.
+      // Ping only over TCP. These probes are frequent, and memberlist piggybacks broadcasts on its response to a UDP
+      // ping. Too many of a member's broadcasts would go to this one fence.
       const round = open();
       if (round === undefined) return 'unable';
       const slowMs = isPatient ? SLOW_WAIT_MS : 0;
       const results = await Promise.all(named.map((member) => round.stream(member, MEMBER_WAIT_MS, slowMs)));
       round.close();
+      lacksKey = results.some((result) => result.outcome === 'silent' && result.because === 'sealed');
       return outcomeOf(results.map(outcomeOfPing)) ?? 'unable';
     };
     const others = secondaryChecks.map((knows) => async (): Promise<IdentityOutcome | undefined> => {
-      return (await knows(address)) ? 'answered' : undefined;
+      return (await knows(address, lacksKey)) ? 'answered' : undefined;
     });
     const times = isPatient ? DEFAULT_LOOKUP_TIMES : hurriedTimes;
     if (named.length === 0) return firstAnswer(clock, times, undefined, others);

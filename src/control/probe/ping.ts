@@ -51,6 +51,11 @@ export interface PingerOptions {
   /** The fence's counters. They reveal the ring's transport if the configuration does not specify it. */
   counterBuffers(): readonly ArrayBufferLike[];
   readonly transportBefore?: RingMemory['transport'];
+  /**
+   * Receives a response to a UDP ping if it may carry piggybacked broadcasts. Only pings that name a member count,
+   * because a foreign member could respond to any other.
+   */
+  onBroadcasts(member: Endpoint, response: Uint8Array): void;
 }
 
 /** Each round of pings uses the keys, certificates and transport that are current when it starts. */
@@ -84,6 +89,7 @@ export function createPinger(options: PingerOptions): Pinger {
         frames,
         localAddress,
         seesLabel,
+        onBroadcasts: options.onBroadcasts,
         sent(target) {
           const address = seesLabel(target) ? undefined : parseAddress(target.address);
           // Tell the engine thread about this ping. Otherwise that thread would not accept a labelled response as proof
@@ -166,6 +172,12 @@ function otherOwnLabels(context: PingerOptions['context']): readonly Uint8Array[
   return [app?.label, settings.secondLabel].flatMap((label) => (label === undefined ? [] : [label]));
 }
 
+interface PacketAnswer {
+  /** Whether the response carries one of our labels, or no label. */
+  readonly label: 'own' | 'none';
+  readonly hasBroadcasts: boolean;
+}
+
 /** Encodes pings and recognises their responses. It is safe to pass arbitrary bytes as a response. */
 interface PingFrames {
   /**
@@ -175,11 +187,8 @@ interface PingFrames {
   packet(probe: FencePing, paddedBytes?: number): Uint8Array;
   /** Encodes the label header and the ping for a connection, without the transport's framing. */
   stream(probe: FencePing): Uint8Array;
-  /**
-   * If the datagram responds to the ping `seqNo`, returns whether it carries one of our labels ('own') or no label
-   * ('none'). Undefined for any other datagram.
-   */
-  packetAnswer(datagram: Uint8Array, seqNo: number): 'own' | 'none' | undefined;
+  /** Returns undefined unless the datagram is a readable response to the ping `seqNo`. */
+  packetAnswer(datagram: Uint8Array, seqNo: number): PacketAnswer | undefined;
   /**
    * Checks whether `bytes` are a response to the ping `seqNo`. `bytes` holds all the data received on the connection so
    * far. Returns 'sealed' if the data is encrypted and none of our keys decrypts it, or if the member could not
@@ -205,8 +214,6 @@ function createPingFrames(
   others: readonly Uint8Array[] = [],
 ): PingFrames {
   const header = labelMode === 'own' ? encodeLabelHeader(label) : NO_BYTES;
-  const isAnswer = (message: Uint8Array, seqNo: number): boolean =>
-    decodePacket(message, EXPANDED_MAX_BYTES).messages.some((part) => part.type === 'ackResp' && part.SeqNo === seqNo);
   const datagramOf = (plain: Uint8Array): Uint8Array => {
     const body =
       seal === undefined
@@ -231,9 +238,10 @@ function createPingFrames(
       const opened =
         seal === undefined ? undefined : openSealedPacket(seal.keyring, body, carried.length > 0 ? carried : label);
       // If no key decrypts the response, it may be plaintext, which members send while encryption is being rolled out.
-      if (!isAnswer(opened?.ok === true ? opened.value.plain : body, seqNo)) return undefined;
+      const { messages } = decodePacket(opened?.ok === true ? opened.value.plain : body, EXPANDED_MAX_BYTES);
+      if (!messages.some((message) => message.type === 'ackResp' && message.SeqNo === seqNo)) return undefined;
       if (seal !== undefined && opened?.ok === true) noteSealOfMember({ keyring: seal.keyring, key: opened.value.key });
-      return carried.length > 0 ? 'own' : 'none';
+      return { label: carried.length > 0 ? 'own' : 'none', hasBroadcasts: messages.length > 1 };
     },
     streamAnswer(bytes, seqNo) {
       if (bytes.length === 0) return 'more';
@@ -265,7 +273,7 @@ export const PACKET_WAIT_MS = 1_000;
 /** The maximum number of datagrams that are read from the target per ping. Gossip may arrive before the response. */
 const READ_MAX = 8;
 
-interface PacketPingsOptions {
+interface PacketPingsOptions extends Pick<PingerOptions, 'onBroadcasts'> {
   readonly clock: Clock;
   readonly openSocket: OpenSocket;
   readonly frames: PingFrames;
@@ -299,7 +307,7 @@ interface Waiting {
  * needs it. Each ping has a random sequence number, so a late response cannot match a later ping.
  */
 function createPacketPings(options: PacketPingsOptions): PacketPings {
-  const { clock, openSocket, frames, localAddress, sent, seesLabel } = options;
+  const { clock, openSocket, frames, localAddress, sent, seesLabel, onBroadcasts } = options;
   const sockets = new Map<4 | 6, DatagramSocket | undefined>();
   const waiting = new Map<string, Waiting>();
   let closed = false;
@@ -349,8 +357,11 @@ function createPacketPings(options: PacketPingsOptions): PacketPings {
         );
         const take = (datagram: Uint8Array) => {
           if (left-- <= 0) return;
-          const label = frames.packetAnswer(datagram, seqNo);
-          if (label !== undefined) settle({ outcome: 'answered', label: seesLabel(target) ? label : undefined });
+          const answer = frames.packetAnswer(datagram, seqNo);
+          // The app may be able to read a response that the fence cannot, such as one with a new key.
+          if (target.name !== undefined && answer?.hasBroadcasts !== false) onBroadcasts(target, datagram);
+          if (answer === undefined) return;
+          settle({ outcome: 'answered', label: seesLabel(target) ? answer.label : undefined });
         };
         waiting.set(key, { seqNo, socket, take, settle });
         sent(target);

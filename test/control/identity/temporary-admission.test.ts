@@ -65,7 +65,7 @@ function stand({ isGateway = false } = {}) {
       createProbe: (secondaryChecks) => async (address, members) => {
         asked.push(`call ${address}`, ...members.map(({ name, port }) => `${name} ${port}`));
         if (members.length > 0 && now.outcome === 'answered') return 'answered';
-        for (const check of secondaryChecks) if (await check(address)) return 'answered';
+        for (const check of secondaryChecks) if (await check(address, false)) return 'answered';
         if (now.isLate) return 'late';
         return members.length > 0 ? now.outcome : 'silent';
       },

@@ -36,7 +36,8 @@ export function pingerOf(more: Partial<PingerOptions> & { mode?: FenceConfig['mo
   const { context } = makeContext();
   const config = { mode: more.mode ?? LISTEN, labelModes: LABEL_MODES, encryption: { keyFiles: [], reseal: false } };
   const streams = { transport: 'native' } as const;
-  const options = { config, context, streams, network: OWN_NETWORK, clock: PATIENT, counterBuffers: () => [], ...more };
+  const defaults = { network: OWN_NETWORK, clock: PATIENT, counterBuffers: () => [], onBroadcasts() {} };
+  const options = { config, context, streams, ...defaults, ...more };
   return { context: options.context, pinger: createPinger(options) };
 }
 

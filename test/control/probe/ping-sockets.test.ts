@@ -4,6 +4,9 @@ import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
 import { PACKET_WAIT_MS } from '../../../src/control/probe/ping.ts';
 import type { PingRound } from '../../../src/control/probe/prober.ts';
+import { encodeMessage } from '../../../src/core/protocol/messages.ts';
+import { encodeCompound } from '../../../src/core/protocol/packet.ts';
+import { notePacketOfApp } from '../../../src/proxy/app.ts';
 import type { Network } from '../../../src/proxy/network.ts';
 import { createFakeClock } from '../../base/process/fake-clock.ts';
 import { ack, answered, LISTEN, pingerOf, pingIn, SILENT, UNABLE } from './ping-kit.ts';
@@ -37,12 +40,17 @@ function startRound(listenAddress = '10.0.0.1') {
   const open = (_to: unknown, from?: string) => sockets[sockets.push(new MockSocket(from)) - 1];
   const network = { datagrams: open, connect: open } as unknown as Network;
   const mode = { ...LISTEN, listen: { address: listenAddress, port: 7946 } };
-  const round = pingerOf({ clock, network, mode }).pinger.round() as PingRound & { packet: PingRound['stream'] };
+  const relayed: Uint8Array[] = [];
+  const onBroadcasts = (_member: unknown, response: Uint8Array) => relayed.push(response);
+  const { context, pinger } = pingerOf({ clock, network, mode, onBroadcasts });
+  // A ping without a name is sent only once the app has shown that it does not encrypt.
+  notePacketOfApp(context, ack(1));
+  const round = pinger.round() as PingRound & { packet: PingRound['stream'] };
   const pass = async (ms: number) => {
     await clock.pass(ms);
     await setImmediate();
   };
-  return { round, sockets, clock, pass, socket: (i: number) => sockets[i] as MockSocket };
+  return { round, sockets, relayed, clock, pass, socket: (i: number) => sockets[i] as MockSocket };
 }
 
 t.test('a listen fence pings from its own address, unless that is a wildcard or of another IP family', async (t) => {
@@ -80,6 +88,24 @@ t.test('a flood of other datagrams from the member is not searched for the respo
   socket(0).emit('message', socket(0).ack(), V4);
   await pass(PACKET_WAIT_MS);
   t.strictSame(await ping, SILENT);
+});
+
+t.test('a response goes on to the app if the ping named a member, unless it is a bare ack', async (t) => {
+  const suspect = encodeMessage({ type: 'suspect', Incarnation: 1, Node: 'a', From: 'b' });
+  const withBroadcast = (bare: Uint8Array) => encodeCompound([bare, suspect]);
+  const encrypted = () => Buffer.alloc(60, 1);
+  for (const [name, responseOf, expected, count] of [
+    ['m', withBroadcast, answered('none'), 1],
+    ['m', encrypted, SILENT, 1],
+    ['m', (bare: Uint8Array) => bare, answered('none'), 0],
+    [undefined, withBroadcast, answered('none'), 0],
+  ] as const) {
+    const { round, socket, relayed, pass } = startRound();
+    const ping = round.packet({ ...V4, name });
+    socket(0).emit('message', responseOf(socket(0).ack()), V4);
+    await pass(PACKET_WAIT_MS);
+    t.strictSame([await ping, relayed.length], [expected, count]);
+  }
 });
 
 t.test('a connection is closed gracefully only after a response, and leaves no timer', async (t) => {

@@ -171,9 +171,9 @@ export class PacketPath implements SenderEvents {
 
   /**
    * Returns the PacketGate that filters a flow's datagrams. An inbound datagram that is not addressed to the app's port
-   * is a reply to one of the fence's own pings. Members piggyback broadcasts on those replies, but the app never
-   * receives them. The replies therefore go to a separate PacketGate (`beside`), so that the fence does not assume that
-   * the app knows those broadcasts.
+   * is a reply to one of the fence's own pings. Members piggyback broadcasts on those replies, but the app receives
+   * only some of them (control/fence/broadcast-relay.ts). The replies therefore go to a separate PacketGate (`beside`),
+   * so that the fence does not assume that the app knows those broadcasts.
    */
   #gateOf({ inbound, to }: DatagramFlow): PacketGate {
     if (!inbound) return this.#gates.outbound;
