@@ -1,10 +1,15 @@
-/** Members piggyback broadcasts on their responses to the fences' UDP pings. Those broadcasts must reach the apps. */
+/**
+ * Members piggyback broadcasts on their responses to the fences' UDP pings. Those broadcasts must reach the apps.
+ *
+ * A failure on a busy machine is a known product bug. After PROBE_WAIT_MS, the member's fence sends the ack ahead of
+ * the broadcasts, and the pinging fence stops listening at the ack.
+ */
 import t from 'tap';
+import { eventually } from '../interop/peers.ts';
+import { type Agent, allAlive, SERF_PORT, startAgent } from '../interop/serf-agents.ts';
 import { FENCE_UID } from '../lab/dist.ts';
 import { createLab, type Host } from '../lab/lab.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
-import { eventually } from './peers.ts';
-import { type Agent, allAlive, SERF_PORT, startAgent } from './serf-agents.ts';
 
 const skip = requireTools([...LAB_TOOLS, 'serf']);
 const KEY = Buffer.alloc(32, 1).toString('base64');
