@@ -21,10 +21,10 @@ export interface Network {
    */
   connect(to: Endpoint, from?: string): Socket;
   /**
-   * Opens a UDP socket on `port`, or on an ephemeral port. Throws if it cannot be bound. Some failures are reported
-   * later, as `error` events.
+   * Opens a UDP socket on an ephemeral port. Throws if it cannot be bound. Some failures are reported later, as `error`
+   * events.
    */
-  datagrams(family: 4 | 6, from?: string, port?: number): DatagramSocket;
+  datagrams(family: 4 | 6, from?: string): DatagramSocket;
 }
 
 export const OWN_NETWORK: Network = {
@@ -34,14 +34,14 @@ export const OWN_NETWORK: Network = {
     const options = { host: address, port, allowHalfOpen: true, lookup: numericLookup };
     return connect(from === undefined ? options : { ...options, localAddress: from });
   },
-  datagrams(family, from, port = 0) {
+  datagrams(family, from) {
     const socket = createSocket({ type: family === 6 ? 'udp6' : 'udp4', lookup: numericLookup });
     let failure: Error | undefined;
     const fail = (error: Error) => {
       failure = error;
     };
     socket.once('error', fail);
-    socket.bind({ port, exclusive: true, ...(from === undefined ? {} : { address: from }) });
+    socket.bind({ port: 0, exclusive: true, ...(from === undefined ? {} : { address: from }) });
     socket.off('error', fail);
     if (failure !== undefined) {
       socket.close();

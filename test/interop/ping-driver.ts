@@ -54,7 +54,7 @@ const mode: FenceConfig['mode'] =
         ...{ tcpSource: 'peer', dscpMarks: true, kernelPath: false },
       }
     : { kind: 'listen', listen: { address: order.listen, port: 7946 }, app: { address: '127.0.0.1', port: 7947 } };
-const round = createPinger({
+const pinger = createPinger({
   config: { mode, labelModes, encryption: { keyFiles: [], reseal } },
   context,
   network: OWN_NETWORK,
@@ -69,7 +69,8 @@ const round = createPinger({
   },
   counterBuffers: () => [],
   onBroadcasts() {},
-}).round();
+});
+const round = pinger.round();
 if (round === undefined) throw new Error('nobody can be asked');
 const said = ({ outcome, ...rest }: PingResult) => ('label' in rest ? `${outcome} ${rest.label}` : outcome);
 const answers = order.targets.map(async (target) => [
@@ -77,4 +78,4 @@ const answers = order.targets.map(async (target) => [
   said(await round.stream({ name: undefined, ...target })),
 ]);
 process.stdout.write(`${JSON.stringify(await Promise.all(answers))}\n`);
-round.close();
+pinger.stop();

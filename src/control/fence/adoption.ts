@@ -263,6 +263,7 @@ export function composeAdoption(parts: FenceParts, admission: FenceAdmission, be
       machine.stop();
       learning.stop();
       probes.prober.stop();
+      probes.pinger.stop();
       probes.fleet.stop();
       admission.stop();
     },

@@ -122,10 +122,7 @@ export function composeIdentity(parts: Parts, adoption: AdoptionParts): FenceIde
     const claim = await checks.fenceClaim(address);
     return claim !== undefined && accepts(claim);
   };
-  // Without the peer's key, the fence could not read the response to the label check, which uses up broadcasts.
-  const hasOwnLabel = async (address: string, lacksKey: boolean): Promise<boolean> =>
-    !lacksKey && checks.respondsWithOwnLabel(address);
-  const probeIdentity = checks.createProbe([hasOwnLabel, hasFenceOfRing]);
+  const probeIdentity = checks.createProbe([checks.respondsWithOwnLabel, hasFenceOfRing]);
   const known = composeKnownMembers(parts, adoption, checks);
   const owners = createAddressOwners({
     clock,

@@ -45,7 +45,7 @@ interface ProbesOptions extends Pick<FenceEvidence, 'targets' | 'pingTargets' | 
 export function createProbes(
   parts: Pick<
     FenceParts,
-    'ring' | 'env' | 'tls' | 'settings' | 'labels' | 'inspection' | 'context' | 'counterBuffers' | 'rest'
+    'ring' | 'env' | 'tls' | 'settings' | 'labels' | 'inspection' | 'context' | 'counterBuffers' | 'rest' | 'proofs'
   >,
   { pace, own, stage, stageSinceMs, targets, pingTargets, firstBlocker, onAnswer, transportBefore }: ProbesOptions,
 ): Probes {
@@ -72,7 +72,7 @@ export function createProbes(
     network,
     counterBuffers: parts.counterBuffers,
     transportBefore,
-    onBroadcasts: createBroadcastRelay({ mode, context, network, localAppAddress }),
+    onBroadcasts: createBroadcastRelay({ mode, context, network, proofs: parts.proofs, localAppAddress }),
   });
   const adminClient = createAdminClient({ network, port: adminPort, clock, writeToken: commandToken });
   const queryAdmin = async (address: string): Promise<AdminAnswer> => {

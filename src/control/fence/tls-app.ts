@@ -6,7 +6,7 @@ import { DSKIT_STREAM } from '../../core/protocol/stream-header.ts';
 import type { Endpoint } from '../../proxy/contract.ts';
 import type { TlsApp } from '../../proxy/tls/credential-mirror.ts';
 import { chainOf, dialTls } from '../../proxy/tls/tls-socket.ts';
-import { responseTimeout } from '../probe/ping.ts';
+import { responseTimeout } from '../probe/ping-results.ts';
 import { type ConnectionParts, sendToApp } from './app-connection.ts';
 import type { FenceParts } from './parts.ts';
 

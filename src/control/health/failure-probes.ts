@@ -66,7 +66,6 @@ export class FailureProbes {
       }),
     );
     this.#isPinging = false;
-    round.close();
   }
 
   #probes(nowMs: number): Probe[] {

@@ -125,7 +125,6 @@ export function watchMissingMembers(options: MissingMembersOptions): MissingMemb
       isPolling = true;
       await Promise.allSettled(due.slice(0, PINGED_AT_ONCE).map(({ row, entry }) => ping(pings, row, entry, pauseMs)));
       isPolling = false;
-      pings.close();
     },
   };
 }

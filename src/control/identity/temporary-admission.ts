@@ -124,8 +124,8 @@ export function createTemporaryAdmission(options: TemporaryAdmissionOptions): Te
 
 interface LabelCheckOptions {
   /**
-   * Opens the sockets for one batch of pings that carry the cluster label. Returns undefined while pinging is not
-   * possible, or if our own frames carry no label.
+   * Prepares pings that carry the cluster label. Returns undefined while pinging is not possible, or if our own frames
+   * carry no label.
    */
   round(): PingRound | undefined;
   portAt(address: string): number;
@@ -144,7 +144,6 @@ export function createLabelCheck(options: LabelCheckOptions): (address: string) 
     const round = options.round();
     const askedMs = options.now();
     const answer = await round?.packet?.({ name: undefined, address, port: options.portAt(address) });
-    round?.close();
     if (answer?.outcome !== 'answered') return false;
     return answer.label === 'own' || options.ownLabelMs(address) >= askedMs;
   };

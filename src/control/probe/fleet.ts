@@ -314,7 +314,6 @@ export function createFleet(options: FleetOptions): Fleet {
       if (roster === undefined) await visit(address, share);
       else if (admits(address)) store(address, roster);
     },
-    end() {},
   });
 
   /** The leader only repeats what its own fences report, and `observe` may be their default. */

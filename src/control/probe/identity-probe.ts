@@ -5,7 +5,7 @@
 
 import type { Clock } from '../../base/process/clock.ts';
 import { DEFAULT_LOOKUP_TIMES, type LookupTimes } from '../../inputs/config/lookup-times.ts';
-import { responseTimeout } from './ping.ts';
+import { responseTimeout } from './ping-results.ts';
 import type { PingResult, PingRound, ProbeTarget } from './prober.ts';
 import { createSingleFlight, noSharing, type Share } from './shared-answers.ts';
 
@@ -47,10 +47,10 @@ export interface IdentityProbeOptions {
   /** Prepares pings that carry the cluster label if the app's frames do. Undefined while that is not possible. */
   round(): PingRound | undefined;
   /**
-   * Other ways to confirm that one of our members has the address, ordered from the cheapest to the most expensive.
-   * `lacksKey` is true if the peer has just used a gossip key that the fence does not have. The promises never reject.
+   * Other ways to confirm that one of our members has the address, ordered from the cheapest to the most expensive. The
+   * promises never reject.
    */
-  readonly secondaryChecks: readonly ((address: string, lacksKey: boolean) => Promise<boolean>)[];
+  readonly secondaryChecks: readonly ((address: string) => Promise<boolean>)[];
   /**
    * Shares probes with the ring's other fences in this process. It is used only for the probes that wait longer for a
    * slow member (`isPatient`), because those are frequent.
@@ -83,7 +83,6 @@ export function createIdentityProbe({
   times: hurriedTimes = DEFAULT_LOOKUP_TIMES,
 }: IdentityProbeOptions): IdentityProbe {
   const probeNow = (address: string, named: readonly ProbeTarget[], isPatient: boolean): Promise<IdentityOutcome> => {
-    let lacksKey = false;
     const pingMembers = async (): Promise<IdentityOutcome> => {
       // Ping only over TCP. These probes are frequent, and memberlist piggybacks broadcasts on its response to a UDP
       // ping. Too many of a member's broadcasts would go to this one fence.
@@ -91,12 +90,10 @@ export function createIdentityProbe({
       if (round === undefined) return 'unable';
       const slowMs = isPatient ? SLOW_WAIT_MS : 0;
       const results = await Promise.all(named.map((member) => round.stream(member, MEMBER_WAIT_MS, slowMs)));
-      round.close();
-      lacksKey = results.some((result) => result.outcome === 'silent' && result.because === 'sealed');
       return outcomeOf(results.map(outcomeOfPing)) ?? 'unable';
     };
     const others = secondaryChecks.map((knows) => async (): Promise<IdentityOutcome | undefined> => {
-      return (await knows(address, lacksKey)) ? 'answered' : undefined;
+      return (await knows(address)) ? 'answered' : undefined;
     });
     const times = isPatient ? DEFAULT_LOOKUP_TIMES : hurriedTimes;
     if (named.length === 0) return firstAnswer(clock, times, undefined, others);

@@ -1,8 +1,6 @@
 /** Sends memberlist pings over UDP and TCP, with the fence's label, transport, keys and certificates. */
 
 import { randomInt } from 'node:crypto';
-import type { Socket as DatagramSocket, RemoteInfo } from 'node:dgram';
-import { isIPv6 } from 'node:net';
 import type { Clock } from '../../base/process/clock.ts';
 import { readFrames } from '../../core/policy/counters.ts';
 import { appSealForm, wireSealForm } from '../../core/policy/decide.ts';
@@ -20,7 +18,7 @@ import { MESSAGE_TYPE } from '../../core/protocol/message-type.ts';
 import { decodeMessage, decompressStream, encodeFencePing, type FencePing } from '../../core/protocol/messages.ts';
 import { decodePacket } from '../../core/protocol/packet.ts';
 import type { FenceConfig } from '../../inputs/config/resolve.ts';
-import { endpointOf, isWildcard } from '../../proxy/addresses.ts';
+import { isWildcard } from '../../proxy/addresses.ts';
 import { appSeals, keyOfRing, noteSealOfMember } from '../../proxy/app.ts';
 import type { Endpoint, FenceContext, StreamSettings } from '../../proxy/contract.ts';
 import type { Network } from '../../proxy/network.ts';
@@ -33,6 +31,8 @@ import {
   sendToMember,
   streamBytes,
 } from './member-stream.ts';
+import { PacketPings } from './packet-pings.ts';
+import { ABSENT, LATE, responseTimeout, resultOfError, SEALED, SILENT, TIMED_OUT, UNABLE } from './ping-results.ts';
 import type { Pinger, PingResult, ProbeTarget } from './prober.ts';
 import type { PushPullOptions } from './push-pull.ts';
 
@@ -51,22 +51,32 @@ export interface PingerOptions {
   /** The fence's counters. They reveal the ring's transport if the configuration does not specify it. */
   counterBuffers(): readonly ArrayBufferLike[];
   readonly transportBefore?: RingMemory['transport'];
-  /**
-   * Receives a response to a UDP ping if it may carry piggybacked broadcasts. Only pings that name a member count,
-   * because a foreign member could respond to any other.
-   */
-  onBroadcasts(member: Endpoint, response: Uint8Array): void;
+  /** Receives a response to a UDP ping if it may carry piggybacked broadcasts. */
+  onBroadcasts(member: ProbeTarget, response: Uint8Array): void;
 }
 
 /** Each round of pings uses the keys, certificates and transport that are current when it starts. */
 export function createPinger(options: PingerOptions): Pinger {
-  const { config, context, streams, clock, network } = options;
+  const { config, context, streams, clock, network, onBroadcasts } = options;
   const { mode } = config;
   const localAddress = mode.kind === 'listen' && !isWildcard(mode.listen.address) ? mode.listen.address : undefined;
   // In transparent mode, a response from the gossip port passes through the fence's own proxy, which may strip the
   // cluster label.
   const seesLabel = ({ port }: ProbeTarget) => config.mode.kind === 'listen' || port !== config.mode.port;
-  const openSocket = keepPorts(network);
+  const packets = new PacketPings({ clock, network, localAddress, onBroadcasts });
+  const pingPacket = (frames: PingFrames, target: ProbeTarget): Promise<PingResult> => {
+    const address = seesLabel(target) ? undefined : parseAddress(target.address);
+    // Tell the engine thread about this ping. Otherwise that thread would not accept a labelled response as proof that
+    // the member is ours.
+    if (address !== undefined) context.peers.sent(address, target.port, context.now());
+    const seqNo = nextSeqNo();
+    return packets.ping(target, frames.packet({ seqNo, node: target.name ?? '' }, target.paddedBytes), (datagram) => {
+      const answer = frames.packetAnswer(datagram, seqNo);
+      if (answer === undefined) return undefined;
+      const label = seesLabel(target) ? answer.label : undefined;
+      return { result: { outcome: 'answered', label }, hasBroadcasts: answer.hasBroadcasts };
+    });
+  };
   let spoken: { readonly transport: MemberTransport | undefined; readonly atMs: number } | undefined;
   const transportNow = (): MemberTransport | undefined => {
     if (streams.transport !== 'auto') return streams.transport;
@@ -83,20 +93,6 @@ export function createPinger(options: PingerOptions): Pinger {
       if (streams.tls?.mirror.canTerminate(false) === false) return undefined;
       const seal = keyring === undefined || sealed === false ? undefined : sealOf(options, keyring, labelMode);
       const frames = createPingFrames(context.label, seal, labelMode, otherOwnLabels(context));
-      const packets = createPacketPings({
-        clock,
-        openSocket,
-        frames,
-        localAddress,
-        seesLabel,
-        onBroadcasts: options.onBroadcasts,
-        sent(target) {
-          const address = seesLabel(target) ? undefined : parseAddress(target.address);
-          // Tell the engine thread about this ping. Otherwise that thread would not accept a labelled response as proof
-          // that the member is ours.
-          if (address !== undefined) context.peers.sent(address, target.port, context.now());
-        },
-      });
       const stream = { clock, network, frames, transport, tls: streams.tls, localAddress };
       // If the ring may be encrypted, the fence must not send a plaintext ping. So require a keyring, or evidence that
       // gossip is plaintext. A known member name is such evidence, because the fence read that name from gossip.
@@ -107,36 +103,16 @@ export function createPinger(options: PingerOptions): Pinger {
         !streams.tls?.peers.hasDialFailed(address, context.now());
       const datagrams = transport === 'native' && streams.tls === undefined;
       return {
-        packet: datagrams ? async (target) => (mayAsk(target) ? packets.ping(target) : UNABLE) : undefined,
+        packet: datagrams ? async (target) => (mayAsk(target) ? pingPacket(frames, target) : UNABLE) : undefined,
         stream: async (target, waitMs, slowMs) =>
           mayAsk(target) ? pingStream(stream, target, nextSeqNo(), waitMs, slowMs) : UNABLE,
-        close: () => packets.close(),
       };
     },
+    stop: () => packets.stop(),
   };
 }
 
-type OpenSocket = (family: 4 | 6, from: string | undefined) => DatagramSocket;
-
-/**
- * Returns a function that opens each socket on the same port as the previous socket, if that port is free. The pinged
- * member's fence stores one peer record and two UDP flows for every source port that it sees. If each round of pings
- * used a new port, those entries would fill that fence's tables.
- */
-function keepPorts(network: Network): OpenSocket {
-  const ports = { 4: 0, 6: 0 };
-  return (family, from) => {
-    let socket: DatagramSocket;
-    try {
-      socket = network.datagrams(family, from, ports[family]);
-    } catch {
-      socket = network.datagrams(family, from);
-    }
-    ports[family] = socket.address().port;
-    return socket;
-  };
-}
-
+/** The number is random, so that a late response cannot match a later ping. */
 function nextSeqNo(): number {
   return randomInt(1, SEQ_NO_END);
 }
@@ -268,123 +244,6 @@ function createPingFrames(
   };
 }
 
-export const PACKET_WAIT_MS = 1_000;
-
-/** The maximum number of datagrams that are read from the target per ping. Gossip may arrive before the response. */
-const READ_MAX = 8;
-
-interface PacketPingsOptions extends Pick<PingerOptions, 'onBroadcasts'> {
-  readonly clock: Clock;
-  readonly openSocket: OpenSocket;
-  readonly frames: PingFrames;
-  /** The address to bind to, used only for peers in the same address family. If undefined, the system chooses. */
-  readonly localAddress: string | undefined;
-  /** Called before a datagram is sent. */
-  sent(target: ProbeTarget): void;
-  /** Whether the target's responses reach us with their label intact. */
-  seesLabel(target: ProbeTarget): boolean;
-}
-
-interface PacketPings {
-  /**
-   * Resolves within a few times PACKET_WAIT_MS, and never rejects. A second concurrent ping to the same address and
-   * port returns `unable`.
-   */
-  ping(target: ProbeTarget): Promise<PingResult>;
-  close(): void;
-}
-
-interface Waiting {
-  readonly seqNo: number;
-  readonly socket: DatagramSocket;
-  /** Handles a datagram from the target. */
-  take(datagram: Uint8Array): void;
-  settle(result: PingResult): void;
-}
-
-/**
- * Creates one round of UDP pings. The round has one socket per address family, which is opened by the first ping that
- * needs it. Each ping has a random sequence number, so a late response cannot match a later ping.
- */
-function createPacketPings(options: PacketPingsOptions): PacketPings {
-  const { clock, openSocket, frames, localAddress, sent, seesLabel, onBroadcasts } = options;
-  const sockets = new Map<4 | 6, DatagramSocket | undefined>();
-  const waiting = new Map<string, Waiting>();
-  let closed = false;
-
-  /** Returns undefined if the socket cannot be bound. Some failures are reported only later, as 'error' events. */
-  const open = (family: 4 | 6): DatagramSocket | undefined => {
-    const isOurs = localAddress !== undefined && isIPv6(localAddress) === (family === 6);
-    let socket: DatagramSocket;
-    try {
-      socket = openSocket(family, isOurs ? localAddress : undefined);
-    } catch {
-      sockets.set(family, undefined);
-      return undefined;
-    }
-    sockets.set(family, socket);
-    socket.on('message', (datagram: Uint8Array, from: RemoteInfo) => {
-      // memberlist responds from its gossip port, which is the port that the ping was sent to.
-      const { address, port } = endpointOf(from.address, from.port);
-      waiting.get(`${address} ${port}`)?.take(datagram);
-    });
-    socket.on('error', () => {
-      if (sockets.get(family) !== socket) return;
-      sockets.set(family, undefined);
-      for (const each of [...waiting.values()]) if (each.socket === socket) each.settle(UNABLE);
-      socket.close();
-    });
-    return socket;
-  };
-
-  return {
-    ping(target) {
-      const key = `${target.address} ${target.port}`;
-      const family = isIPv6(target.address) ? 6 : 4;
-      // If the socket for an address family has failed, do not open it again in this round.
-      const socket = sockets.has(family) || closed ? sockets.get(family) : open(family);
-      if (socket === undefined || waiting.has(key)) return Promise.resolve(UNABLE);
-      return new Promise((resolve) => {
-        const seqNo = nextSeqNo();
-        let left = READ_MAX;
-        const settle = (result: PingResult) => {
-          cancel();
-          waiting.delete(key);
-          resolve(result);
-        };
-        const cancel = responseTimeout(clock, PACKET_WAIT_MS, (wasResponsive) =>
-          settle(wasResponsive ? SILENT : UNABLE),
-        );
-        const take = (datagram: Uint8Array) => {
-          if (left-- <= 0) return;
-          const answer = frames.packetAnswer(datagram, seqNo);
-          // The app may be able to read a response that the fence cannot, such as one with a new key.
-          if (target.name !== undefined && answer?.hasBroadcasts !== false) onBroadcasts(target, datagram);
-          if (answer === undefined) return;
-          settle({ outcome: 'answered', label: seesLabel(target) ? answer.label : undefined });
-        };
-        waiting.set(key, { seqNo, socket, take, settle });
-        sent(target);
-        const datagram = frames.packet({ seqNo, node: target.name ?? '' }, target.paddedBytes);
-        try {
-          socket.send(datagram, target.port, target.address, (error) => {
-            if (error !== null && waiting.get(key)?.seqNo === seqNo) settle(resultOfError(error));
-          });
-        } catch {
-          // The socket has failed since it was opened.
-          settle(UNABLE);
-        }
-      });
-    },
-    close() {
-      closed = true;
-      for (const each of [...waiting.values()]) each.settle(UNABLE);
-      for (const socket of sockets.values()) socket?.close();
-      sockets.clear();
-    },
-  };
-}
-
 /** The timeout for a TCP ping, from dialling to the response. */
 const STREAM_WAIT_MS = 3_000;
 
@@ -499,79 +358,4 @@ function pingStream(
       isThere = true;
     });
   });
-}
-
-/**
- * These errors originate on this machine (file descriptors, memory, permissions, routes), so they say nothing about the
- * member. The list also includes a certificate name mismatch. The app may check the member's certificate against a
- * different name than the fence does. The last entry is from a fence that cannot terminate TLS (tls/opening.ts).
- */
-const LOCAL_ERRORS: ReadonlySet<string> = new Set([
-  'EMFILE',
-  'ENFILE',
-  'ENOMEM',
-  'ENOBUFS',
-  'EAGAIN',
-  'EACCES',
-  'EPERM',
-  'EINVAL',
-  'EMSGSIZE',
-  'EADDRINUSE',
-  'EADDRNOTAVAIL',
-  'EAFNOSUPPORT',
-  'ENETUNREACH',
-  'ENETDOWN',
-  'ERR_TLS_CERT_ALTNAME_INVALID',
-  'ERR_SSL_TLSV1_ALERT_NO_APPLICATION_PROTOCOL',
-]);
-
-const SILENT: PingResult = Object.freeze({ outcome: 'silent' });
-const ABSENT: PingResult = Object.freeze({ outcome: 'silent', because: 'absent' });
-const TIMED_OUT: PingResult = Object.freeze({ outcome: 'silent', because: 'timeout' });
-const LATE: PingResult = Object.freeze({ outcome: 'unable', because: 'late' });
-const SEALED: PingResult = Object.freeze({ outcome: 'silent', because: 'sealed' });
-const UNABLE: PingResult = Object.freeze({ outcome: 'unable' });
-
-function resultOfError(error: unknown): PingResult {
-  const { code = '' } = error as NodeJS.ErrnoException;
-  if (['ECONNREFUSED', 'EHOSTUNREACH', 'ETIMEDOUT'].includes(code)) return ABSENT;
-  return LOCAL_ERRORS.has(code) ? UNABLE : SILENT;
-}
-
-/** A timer that fires this much too late shows that the process was busy or stopped, or that its clock jumped. */
-const LATE_MS = 250;
-
-/** How many times a wait is repeated if its timer fires late. */
-const RENEWALS_MAX = 3;
-
-/**
- * Waits `waitMs` for a peer's response, and then calls `onOver`. If the timer fires late, this process was stalled and
- * may have missed the response, so the wait is repeated. If the timer is late on every attempt, `wasResponsive` is
- * false, and the timeout says nothing about the peer. Returns a function that cancels the wait.
- */
-export function responseTimeout(clock: Clock, waitMs: number, onOver: (wasResponsive: boolean) => void): () => void {
-  let renewals = 0;
-  let cancelled = false;
-  let cancelTimer = () => {};
-  const wait = (): void => {
-    const dueMs = clock.now() + waitMs;
-    cancelTimer = clock.after(waitMs, () => {
-      const late = clock.now() - dueMs > LATE_MS;
-      if (late && renewals < RENEWALS_MAX) {
-        renewals++;
-        wait();
-        return;
-      }
-      // Node runs timers before it reads sockets, so a response may already be queued. Let it be read before reporting
-      // the timeout.
-      setImmediate(() => {
-        if (!cancelled) onOver(!late);
-      });
-    });
-  };
-  wait();
-  return () => {
-    cancelled = true;
-    cancelTimer();
-  };
 }

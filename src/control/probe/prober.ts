@@ -57,7 +57,7 @@ export type PingResult =
    */
   | { readonly outcome: 'unable'; readonly because?: 'late' };
 
-/** Holds the sockets for one round of pings. Each ping has a timeout, and its promise never rejects. */
+/** Pings that use the same label, keys and transport. Each ping has a timeout, and its promise never rejects. */
 export interface PingRound {
   /** Undefined if the transport does not use UDP. */
   readonly packet: ((target: ProbeTarget) => Promise<PingResult>) | undefined;
@@ -66,17 +66,16 @@ export interface PingRound {
    * enough for a slow member. If the member accepts the connection, the limit is extended by `slowMs`.
    */
   stream(target: ProbeTarget, waitMs?: number, slowMs?: number): Promise<PingResult>;
-  /** Must be called after the last ping has ended. */
-  close(): void;
 }
 
 export interface Pinger {
   /**
-   * Opens the sockets for a round of pings. By default, the pings carry the cluster label. Returns undefined if the
-   * fence cannot ping, because it does not know the app's transport yet, or because gossip is encrypted and it has no
-   * keys.
+   * Prepares a round of pings. By default, the pings carry the cluster label. Returns undefined if the fence cannot
+   * ping, because it does not know the app's transport yet, or because gossip is encrypted and it has no keys.
    */
   round(labelMode?: LabelMode): PingRound | undefined;
+  /** Closes the UDP sockets. Pending and later UDP pings return `unable`. */
+  stop(): void;
 }
 
 interface ProberOptions {
@@ -98,7 +97,7 @@ interface ProberOptions {
   targets(): readonly ProbeTarget[];
   /** Whether the member has died or left since the round began. */
   isGone(target: ProbeTarget): boolean;
-  readonly pinger: Pinger;
+  readonly pinger: Pick<Pinger, 'round'>;
   /** Shares results with the ring's other fences in this process. Without it, this fence sends all of its own pings. */
   readonly share?: Share;
   /**
@@ -169,11 +168,6 @@ export function createProber({
   const mayAsk = (entry: Entry): boolean =>
     entry.target.promising === true || !isBackedOff(entry, clock.now(), intervalMs());
 
-  const endRound = () => {
-    round?.close();
-    round = undefined;
-  };
-
   const begin = (): readonly ProbeTarget[] | undefined => {
     const given = distinct(targets());
     round = given.length === 0 ? undefined : pinger.round();
@@ -212,10 +206,7 @@ export function createProber({
     const asked = [...kept].flatMap(([key, entry]) =>
       (chosen.has(key) || entry.target.needsProof) && mayAsk(entry) ? entry.target : [],
     );
-    if (asked.length > 0) return asked;
-    endRound();
-    // No member is due in this round.
-    return undefined;
+    return asked.length > 0 ? asked : undefined;
   };
 
   const ask = async (
@@ -268,7 +259,6 @@ export function createProber({
       if (chosen.has(endpointKey(target.address, target.port))) await visit(target, round);
       else if (round?.packet !== undefined) await ask(target, 'packet', round.packet);
     },
-    end: endRound,
   });
 
   return {
@@ -291,13 +281,9 @@ export function createProber({
         .map(({ target }) => target);
       const pings = due.length > 0 ? pinger.round() : undefined;
       await visitNow(due, { clock, inFlightMax: PROBES_IN_FLIGHT_MAX, visit: (target) => visit(target, pings) });
-      pings?.close();
     },
     start: () => rounds.start(),
-    stop() {
-      rounds.stop();
-      endRound();
-    },
+    stop: () => rounds.stop(),
   };
 }
 

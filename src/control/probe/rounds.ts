@@ -39,14 +39,12 @@ interface RoundsOptions<T> {
   begin(): readonly T[] | undefined;
   /** Runs the task, such as a ping, for one target. The caller applies no timeout, so the task must have its own. */
   visit(target: T): Promise<void>;
-  /** Called at the end of a round, once `visit` has finished for every target. */
-  end(): void;
 }
 
 interface Rounds {
   /** Starts the first round at once. */
   start(): void;
-  /** Stops calling `visit`. Calls that are in progress run to completion, but `end` is not called for their round. */
+  /** Stops calling `visit`. Calls that are in progress run to completion. */
   stop(): void;
 }
 
@@ -61,7 +59,6 @@ export function createRounds<T>({
   inFlightMax,
   begin,
   visit,
-  end,
 }: RoundsOptions<T>): Rounds {
   /** Incremented on every start and stop, so that a visit from before a stop cannot resume its round. */
   let run = 0;
@@ -114,7 +111,6 @@ export function createRounds<T>({
       if (next < targets.length) {
         if (open < inFlightMax) later(Math.max(STEP_MIN_MS, dueMs() - clock.now()), proceed);
       } else if (open === 0) {
-        end();
         later(Math.max(0, startedMs + roundMs - clock.now()), round);
       }
     };

@@ -41,20 +41,14 @@ export function openPodNetwork(calls: Syscalls, file: string): PodNetwork {
   const there = inNamespace(calls, namespace);
   let isClosed = false;
   /** Opens a socket and passes it to `open`. If `open` returns without throwing, it takes ownership of the socket. */
-  const withSocket = <T>(
-    family: Family,
-    type: number,
-    from: string | undefined,
-    port: number,
-    open: (fd: number) => T,
-  ): T => {
+  const withSocket = <T>(family: Family, type: number, from: string | undefined, open: (fd: number) => T): T => {
     // After `close`, the number of the namespace's file descriptor may have been reused for another pod's namespace,
     // and the socket would open in that pod.
     if (isClosed) throw new Error("the pod's network namespace is closed");
     const fd = there.socket(family, type);
     try {
       const local = parseAddress(from ?? WILDCARD[family]);
-      if (local !== undefined && (from !== undefined || type === SOCK_DGRAM)) there.bind(fd, sockaddr(local, port));
+      if (local !== undefined && (from !== undefined || type === SOCK_DGRAM)) there.bind(fd, sockaddr(local, 0));
       return open(fd);
     } catch (error) {
       there.close(fd);
@@ -73,7 +67,7 @@ export function openPodNetwork(calls: Syscalls, file: string): PodNetwork {
     inside: there.inside,
     connect({ address, port }, from) {
       try {
-        return withSocket(address.includes(':') ? 6 : 4, SOCK_STREAM, from, 0, (fd) =>
+        return withSocket(address.includes(':') ? 6 : 4, SOCK_STREAM, from, (fd) =>
           new Socket({ fd, allowHalfOpen: true, readable: true, writable: true, manualStart: true } as object).connect(
             port,
             address,
@@ -83,8 +77,8 @@ export function openPodNetwork(calls: Syscalls, file: string): PodNetwork {
         return new Socket({ allowHalfOpen: true }).destroy(error as Error);
       }
     },
-    datagrams(family, from, port = 0) {
-      return withSocket(family, SOCK_DGRAM, from, port, (fd) => {
+    datagrams(family, from) {
+      return withSocket(family, SOCK_DGRAM, from, (fd) => {
         const socket = createSocket({ type: family === 6 ? 'udp6' : 'udp4', lookup: numericLookup });
         return socket.bind({ fd });
       });

@@ -3,7 +3,6 @@ import t from 'tap';
 import type { Fence } from '../../../src/control/fence/fence.ts';
 import { NO_LEADER } from '../../../src/control/fence/leader.ts';
 import { parseAddress } from '../../../src/core/protocol/address.ts';
-import { MESSAGE_TYPE } from '../../../src/core/protocol/message-type.ts';
 import type { UnclearPeer } from '../../../src/proxy/contract.ts';
 import { mockCluster } from '../../inputs/discovery/mock-cluster.ts';
 import { ADMIN_PORT, hex } from './mock-network.ts';
@@ -115,25 +114,6 @@ t.test("before the app's frame goes to an address, the fence checks that its mem
   t.equal(await hasNewOwner('b-2'), false);
   t.equal(await hasNewOwner('red-1'), true);
   t.equal(await hasNewOwner('red-1', 'observe'), false, 'observe changes nothing');
-});
-
-t.test('a member that responds with an unknown key gets no UDP ping, which would use up its broadcasts', async (t) => {
-  const countUdpPings = async (response: Uint8Array | undefined) => {
-    const pod = new MockPod(t);
-    const fence = await pod.startFence(pod.config({ stage: 'enforce' }));
-    const member = pod.network.addMember('b-2', PEER, ['blue']);
-    pod.app.meet(member);
-    pod.showAppTable(fence);
-    let count = 0;
-    member.respond = (frame) => {
-      // The label check is the only ping without the member's name.
-      if (!Buffer.from(frame).includes('b-2')) count++;
-      return response;
-    };
-    await lookUp(pod, fence, { mayHaveLeft: true });
-    return count;
-  };
-  t.strictSame([await countUdpPings(undefined), await countUdpPings(Uint8Array.of(MESSAGE_TYPE.encrypt))], [1, 0]);
 });
 
 t.test("a fence that has seen no gossip yet reads the app's table to find the expected member", async (t) => {

@@ -24,7 +24,7 @@ function scene<Kind extends FailureKind>(kind: Kind, detail: FailureDetails[Kind
     clock: { now: () => state.nowMs },
     history,
     isFenceDown: async () => state.isFenceDown,
-    round: () => ({ packet: ping, stream: ping, close() {} }),
+    round: () => ({ packet: ping, stream: ping }),
   });
   const member = { ...PEER, name: 'm-3', state: 'alive', stateSinceMs: 0, incarnation: 1 } as const;
   const memberAt = () => ({ ...member, lastHeardMs: state.isSending ? state.nowMs : 0 });

@@ -30,7 +30,7 @@ function scene(...rows: Evidence[]) {
     evidence: () => state.rows,
     mayPing: (address) => address !== '10.0.0.66',
     isLabelled: () => state.isLabelled,
-    round: () => ({ packet: undefined, stream, close() {} }),
+    round: () => ({ packet: undefined, stream }),
   });
   /** Whether any member is apart after that time. */
   const pass = async (ms: number) => {

@@ -65,7 +65,7 @@ function stand({ isGateway = false } = {}) {
       createProbe: (secondaryChecks) => async (address, members) => {
         asked.push(`call ${address}`, ...members.map(({ name, port }) => `${name} ${port}`));
         if (members.length > 0 && now.outcome === 'answered') return 'answered';
-        for (const check of secondaryChecks) if (await check(address, false)) return 'answered';
+        for (const check of secondaryChecks) if (await check(address)) return 'answered';
         if (now.isLate) return 'late';
         return members.length > 0 ? now.outcome : 'silent';
       },
@@ -184,7 +184,6 @@ t.test('nobody is asked about whom the rules name, and nobody twice at once', as
 
 t.test('an answer counts that carried the label, or whose label the fence took off', async (t) => {
   const asked: ProbeTarget[] = [];
-  let closed = 0;
   const ask = (answer: PingResult, ownMs = 0) =>
     createLabelCheck({
       round: () => ({
@@ -193,7 +192,6 @@ t.test('an answer counts that carried the label, or whose label the fence took o
           return answer;
         },
         stream: async () => t.fail('a connection') as never,
-        close: () => void closed++,
       }),
       portAt: () => 7947,
       ownLabelMs: (address) => (address === ADDRESS ? ownMs : 0),
@@ -205,13 +203,12 @@ t.test('an answer counts that carried the label, or whose label the fence took o
   t.equal(await ask({ outcome: 'answered', label: 'none' }), false);
   t.equal(await ask({ outcome: 'silent' }, 1_000), false, 'a datagram with the label came, and no answer');
   t.strictSame(asked[0], { name: undefined, address: ADDRESS, port: 7947 });
-  t.equal(closed, asked.length);
 });
 
 t.test('without datagrams, or without a label of ours on the way, nobody is asked', async (t) => {
   const rest = { portAt: () => 7946, ownLabelMs: () => 2_000, now: () => 1_000 };
   t.equal(await createLabelCheck({ ...rest, round: () => undefined })(ADDRESS), false);
-  const round = () => ({ packet: undefined, stream: async () => t.fail('a connection') as never, close() {} });
+  const round = () => ({ packet: undefined, stream: async () => t.fail('a connection') as never });
   t.equal(await createLabelCheck({ ...rest, round })(ADDRESS), false);
 });
 

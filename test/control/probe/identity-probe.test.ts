@@ -17,13 +17,13 @@ const SILENT: PingResult = { outcome: 'silent' };
 /** Nobody answers until a test says how. */
 function stand(over: Partial<IdentityProbeOptions> = {}) {
   const clock = createFakeClock();
-  const round = { packet: undefined, stream: async () => SILENT, close() {} };
+  const round = { packet: undefined, stream: async () => SILENT };
   return { clock, call: createIdentityProbe({ clock, round: () => round, secondaryChecks: [], ...over }) };
 }
 
 t.test('of several members behind one address any may answer, or a witness', async (t) => {
   const stream = async ({ name }: ProbeTarget) => (name === 'blue-4' ? ANSWERED : SILENT);
-  const { call } = stand({ round: () => ({ packet: undefined, stream, close() {} }) });
+  const { call } = stand({ round: () => ({ packet: undefined, stream }) });
   t.equal(await call(ADDRESS, [MEMBER, { ...MEMBER, name: 'blue-4' }]), 'answered');
   t.equal(await call(ADDRESS, [MEMBER]), 'silent');
   t.equal(await stand({ secondaryChecks: [async () => false, async () => true] }).call(ADDRESS, [MEMBER]), 'answered');
@@ -35,7 +35,7 @@ t.test('of several members behind one address any may answer, or a witness', asy
 
 t.test('silence says nothing where somebody could not be asked', async (t) => {
   const stream = async (): Promise<PingResult> => ({ outcome: 'unable' });
-  t.equal(await stand({ round: () => ({ packet: undefined, stream, close() {} }) }).call(ADDRESS, [MEMBER]), 'unable');
+  t.equal(await stand({ round: () => ({ packet: undefined, stream }) }).call(ADDRESS, [MEMBER]), 'unable');
   t.equal(await stand({ round: () => undefined }).call(ADDRESS, [MEMBER]), 'unable');
 });
 
@@ -47,7 +47,7 @@ t.test('a ping that a busy process ends late still decides', async (t) => {
   ] as const) {
     const stream = () => new Promise<PingResult>((resolve) => clock.after(3_400, () => resolve(result)));
     const { clock, call } = stand({
-      round: () => ({ packet: undefined, stream, close() {} }),
+      round: () => ({ packet: undefined, stream }),
       secondaryChecks: [() => new Promise(() => {})],
     });
     const over = call(ADDRESS, [MEMBER]);
@@ -68,7 +68,6 @@ t.test('the fence is asked only if the member does not answer in time, and nobod
         asked.push('member');
         return answers === 'member' ? ANSWERED : new Promise(() => {});
       },
-      close: () => asked.push('close'),
     }),
     secondaryChecks: [
       async () => {
@@ -78,7 +77,7 @@ t.test('the fence is asked only if the member does not answer in time, and nobod
     ],
   });
   t.equal(await call(ADDRESS, [MEMBER]), 'answered');
-  t.strictSame(asked.splice(0), ['member', 'close']);
+  t.strictSame(asked.splice(0), ['member']);
   answers = 'fence';
   const second = call(ADDRESS, [MEMBER]);
   await clock.pass(249);
@@ -99,7 +98,7 @@ t.test('nobody listens there: told apart from somebody who is silent', async (t)
   const stream = async ({ name }: ProbeTarget): Promise<PingResult> =>
     name === 'blue-4' ? SILENT : { outcome: 'silent', because: name === 'blue-5' ? 'sealed' : 'absent' };
   const { call } = stand({
-    round: () => ({ packet: undefined, stream, close() {} }),
+    round: () => ({ packet: undefined, stream }),
     secondaryChecks: [async () => false],
   });
   t.equal(await call(ADDRESS, [MEMBER]), 'nobody');
@@ -113,7 +112,7 @@ t.test('two who ask the same at a time share one question', async (t) => {
     pings++;
     return ANSWERED;
   };
-  const { call } = stand({ round: () => ({ packet: undefined, stream, close() {} }) });
+  const { call } = stand({ round: () => ({ packet: undefined, stream }) });
   t.strictSame(await Promise.all([call(ADDRESS, [MEMBER]), call(ADDRESS, [{ ...MEMBER }])]), ['answered', 'answered']);
   t.equal(pings, 1);
   await call(ADDRESS, [MEMBER]);
@@ -127,7 +126,7 @@ t.test('a slow member is waited for, and its late answer counts at once', async 
       answer = resolve;
     });
   const { clock, call } = stand({
-    round: () => ({ packet: undefined, stream, close() {} }),
+    round: () => ({ packet: undefined, stream }),
     secondaryChecks: [async () => false],
   });
   const seen: string[] = [];
@@ -149,7 +148,7 @@ function fencesOfOneProcess() {
   const fence = (by: string) => {
     const stream = () => new Promise<PingResult>((end) => pings.push({ by, end }));
     const witness = async () => witnessed.push(by) < 0;
-    const round = () => ({ packet: undefined, stream, close() {} });
+    const round = () => ({ packet: undefined, stream });
     const call = createIdentityProbe({ clock, share, round, secondaryChecks: [witness] });
     return () => call(ADDRESS, [MEMBER], true);
   };
@@ -239,7 +238,7 @@ t.test('with a short limits.strangerWait, an outcome that admits comes while the
     'the member cannot be asked, and the admin port is blocked',
   );
   const vouched = () => ({
-    round: () => ({ packet: undefined, stream: hangs, close() {} }),
+    round: () => ({ packet: undefined, stream: hangs }),
     secondaryChecks: [hangs, async () => true],
   });
   t.equal(await outcomeAfter(399, 400, vouched), 'answered', 'only the last check answers');
@@ -249,7 +248,7 @@ t.test('a short limits.strangerWait takes no time from a slow member or check', 
   const later = <T>(clock: FakeClock, value: T) =>
     new Promise<T>((resolve) => clock.after(1_600, () => resolve(value)));
   const slowMember = (clock: FakeClock) => ({
-    round: () => ({ packet: undefined, stream: () => later(clock, ANSWERED), close() {} }),
+    round: () => ({ packet: undefined, stream: () => later(clock, ANSWERED) }),
   });
   t.equal(await outcomeAfter(1_700, 100, slowMember), 'answered');
   const slowCheck = (clock: FakeClock) => ({ secondaryChecks: [() => later(clock, true)] });

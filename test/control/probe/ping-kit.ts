@@ -41,13 +41,13 @@ export function pingerOf(more: Partial<PingerOptions> & { mode?: FenceConfig['mo
   return { context: options.context, pinger: createPinger(options) };
 }
 
-/** A round of a pinger, closed with the test. */
+/** A round of a pinger, which is stopped with the test. */
 export function roundOf(t: Test, more: Parameters<typeof pingerOf>[0] = {}) {
   const { context, pinger } = pingerOf(more);
   const round = pinger.round() as PingRound;
-  t.teardown(() => round.close());
+  t.teardown(() => pinger.stop());
   const packet = round.packet as NonNullable<PingRound['packet']>;
-  return { context, packet, stream: round.stream.bind(round), close: () => round.close() };
+  return { context, packet, stream: round.stream.bind(round), stop: pinger.stop };
 }
 
 export const target = (port: number, name: string | undefined = 'm') => ({ name, address: '127.0.0.1', port });

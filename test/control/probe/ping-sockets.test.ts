@@ -2,8 +2,8 @@
 import { EventEmitter } from 'node:events';
 import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
-import { PACKET_WAIT_MS } from '../../../src/control/probe/ping.ts';
-import type { PingRound } from '../../../src/control/probe/prober.ts';
+import { LISTEN_MS, PACKET_WAIT_MS } from '../../../src/control/probe/packet-pings.ts';
+import type { PingRound, ProbeTarget } from '../../../src/control/probe/prober.ts';
 import { encodeMessage } from '../../../src/core/protocol/messages.ts';
 import { encodeCompound } from '../../../src/core/protocol/packet.ts';
 import { notePacketOfApp } from '../../../src/proxy/app.ts';
@@ -13,6 +13,7 @@ import { ack, answered, LISTEN, pingerOf, pingIn, SILENT, UNABLE } from './ping-
 
 const V4 = { name: 'm', address: '10.0.0.2', port: 7946 };
 const V6 = { ...V4, address: 'fd00::2' };
+const SUSPECT = encodeMessage({ type: 'suspect', Incarnation: 1, Node: 'a', From: 'b' });
 const ABSENT = { ...SILENT, because: 'absent' };
 
 class MockSocket extends EventEmitter {
@@ -25,13 +26,12 @@ class MockSocket extends EventEmitter {
     this.from = from;
   }
 
-  address = () => ({ port: 40_000 });
   send = (bytes: Uint8Array) => void this.sent.push(bytes);
   write = this.send;
   close = () => void this.closings.push('closed');
   destroy = () => void this.closings.push('reset');
   destroySoon = this.close;
-  ack = () => ack(pingIn(this.sent[0] as Uint8Array).SeqNo);
+  ack = (i = 0) => ack(pingIn(this.sent[i] as Uint8Array).SeqNo);
 }
 
 function startRound(listenAddress = '10.0.0.1') {
@@ -40,8 +40,8 @@ function startRound(listenAddress = '10.0.0.1') {
   const open = (_to: unknown, from?: string) => sockets[sockets.push(new MockSocket(from)) - 1];
   const network = { datagrams: open, connect: open } as unknown as Network;
   const mode = { ...LISTEN, listen: { address: listenAddress, port: 7946 } };
-  const relayed: Uint8Array[] = [];
-  const onBroadcasts = (_member: unknown, response: Uint8Array) => relayed.push(response);
+  const relayed: ProbeTarget[] = [];
+  const onBroadcasts = (member: ProbeTarget) => relayed.push(member);
   const { context, pinger } = pingerOf({ clock, network, mode, onBroadcasts });
   // A ping without a name is sent only once the app has shown that it does not encrypt.
   notePacketOfApp(context, ack(1));
@@ -50,7 +50,7 @@ function startRound(listenAddress = '10.0.0.1') {
     await clock.pass(ms);
     await setImmediate();
   };
-  return { round, sockets, relayed, clock, pass, socket: (i: number) => sockets[i] as MockSocket };
+  return { pinger, round, sockets, relayed, clock, pass, socket: (i: number) => sockets[i] as MockSocket };
 }
 
 t.test('a listen fence pings from its own address, unless that is a wildcard or of another IP family', async (t) => {
@@ -70,15 +70,25 @@ t.test('a listen fence pings from its own address, unless that is a wildcard or 
   }
 });
 
-t.test('a failed UDP socket ends only its own pings, and is not opened again in that round', async (t) => {
-  const { round, sockets, socket, clock } = startRound();
+t.test('a failed UDP socket ends only its own pings, and the next ping opens another', async (t) => {
+  const { pinger, round, sockets, socket, clock } = startRound();
   const pings = [round.packet(V4), round.packet(V6)];
   for (const _ of [1, 2]) socket(0).emit('error', new Error('ENOBUFS'));
   socket(1).emit('message', socket(1).ack(), V6);
-  t.strictSame(await Promise.all([...pings, round.packet(V4)]), [UNABLE, answered('none'), UNABLE]);
-  round.close();
-  round.close();
-  t.strictSame([sockets.map(({ closings }) => closings), clock.planned()], [[['closed'], ['closed']], 0]);
+  pings.push(round.packet(V4));
+  socket(2).emit('message', socket(2).ack(), V4);
+  t.strictSame(await Promise.all(pings), [UNABLE, answered('none'), answered('none')]);
+  pinger.stop();
+  pinger.stop();
+  t.strictSame([sockets.map(({ closings }) => closings), clock.planned()], [[['closed'], ['closed'], ['closed']], 0]);
+});
+
+t.test('two pings to one member each get their own response', async (t) => {
+  const { round, socket, pass } = startRound();
+  const pings = [round.packet(V4), round.packet(V4), round.packet(V4)];
+  for (const i of [2, 0]) socket(0).emit('message', socket(0).ack(i), V4);
+  await pass(PACKET_WAIT_MS);
+  t.strictSame(await Promise.all(pings), [answered('none'), SILENT, answered('none')]);
 });
 
 t.test('a flood of other datagrams from the member is not searched for the response', async (t) => {
@@ -90,22 +100,46 @@ t.test('a flood of other datagrams from the member is not searched for the respo
   t.strictSame(await ping, SILENT);
 });
 
-t.test('a response goes on to the app if the ping named a member, unless it is a bare ack', async (t) => {
-  const suspect = encodeMessage({ type: 'suspect', Incarnation: 1, Node: 'a', From: 'b' });
-  const withBroadcast = (bare: Uint8Array) => encodeCompound([bare, suspect]);
+t.test('a response is relayed unless it is a bare ack', async (t) => {
+  const withBroadcast = (bare: Uint8Array) => encodeCompound([bare, SUSPECT]);
   const encrypted = () => Buffer.alloc(60, 1);
-  for (const [name, responseOf, expected, count] of [
-    ['m', withBroadcast, answered('none'), 1],
-    ['m', encrypted, SILENT, 1],
-    ['m', (bare: Uint8Array) => bare, answered('none'), 0],
-    [undefined, withBroadcast, answered('none'), 0],
+  for (const [responseOf, expected, count] of [
+    [withBroadcast, answered('none'), 1],
+    [encrypted, SILENT, 1],
+    [(bare: Uint8Array) => bare, answered('none'), 0],
   ] as const) {
     const { round, socket, relayed, pass } = startRound();
-    const ping = round.packet({ ...V4, name });
+    const ping = round.packet(V4);
     socket(0).emit('message', responseOf(socket(0).ack()), V4);
     await pass(PACKET_WAIT_MS);
     t.strictSame([await ping, relayed.length], [expected, count]);
   }
+});
+
+t.test('broadcasts that arrive after the ping has ended are relayed', async (t) => {
+  for (const isAckSent of [true, false]) {
+    const { round, socket, relayed, pass } = startRound();
+    const other = { ...V4, address: '10.0.0.3' };
+    void round.packet(V4);
+    if (isAckSent) socket(0).emit('message', socket(0).ack(), V4);
+    await pass(LISTEN_MS);
+    socket(0).emit('message', SUSPECT, other);
+    void round.packet(other);
+    socket(0).emit('message', SUSPECT, V4);
+    t.strictSame(relayed, [V4], 'from the pinged member only');
+    await pass(1);
+    void round.packet(other);
+    socket(0).emit('message', SUSPECT, V4);
+    t.equal(relayed.length, 1, 'until it is forgotten');
+  }
+});
+
+t.test('a late response to a ping without a name is not attributed to a named member', async (t) => {
+  const { round, socket, relayed } = startRound();
+  const unnamed = { ...V4, name: undefined };
+  for (const target of [unnamed, V4]) void round.packet(target);
+  socket(0).emit('message', SUSPECT, V4);
+  t.strictSame(relayed, [unnamed]);
 });
 
 t.test('a connection is closed gracefully only after a response, and leaves no timer', async (t) => {

@@ -2,7 +2,9 @@ import { createSocket } from 'node:dgram';
 import { Socket } from 'node:net';
 import t from 'tap';
 import { SYSTEM_CLOCK } from '../../../src/base/process/clock.ts';
-import { PACKET_WAIT_MS, type PingerOptions, pingAs, responseTimeout } from '../../../src/control/probe/ping.ts';
+import { PACKET_WAIT_MS } from '../../../src/control/probe/packet-pings.ts';
+import { type PingerOptions, pingAs } from '../../../src/control/probe/ping.ts';
+import { responseTimeout } from '../../../src/control/probe/ping-results.ts';
 import { COUNTER_BYTES, createCounters, frameCells } from '../../../src/core/policy/counters.ts';
 import { decide } from '../../../src/core/policy/decide.ts';
 import { parseAddress } from '../../../src/core/protocol/address.ts';
@@ -117,7 +119,6 @@ t.test('encrypted gossip', async (t) => {
   const resealing = { mode: LISTEN, labelModes: LABEL_MODES, encryption: { keyFiles: [], reseal: true } };
   const unlabelled = pingerOf({ config: resealing, context: keyed(bare) }).pinger.round('none');
   t.strictSame(await unlabelled?.stream(target(old)), answered(undefined), 'a bare member that predates labels');
-  unlabelled?.close();
   const plain = await member(t, ({ SeqNo }) => [ack(SeqNo)]);
   const inPlain = keyed();
   noteStreamOfApp(inPlain, Uint8Array.of(6));
@@ -132,12 +133,8 @@ t.test('who cannot be asked', async (t) => {
   const { context, pinger } = pingerOf();
   const port = await member(t, ({ SeqNo }) => [ack(SeqNo)]);
   const unnamed = target(port, undefined);
-  const ask = async () => {
-    const round = pinger.round();
-    const result = await round?.packet?.({ ...unnamed, name: undefined });
-    round?.close();
-    return result;
-  };
+  t.teardown(() => pinger.stop());
+  const ask = () => pinger.round()?.packet?.({ ...unnamed, name: undefined });
   t.strictSame(await ask(), UNABLE, 'nobody without a name, while gossip may be encrypted');
   noteStreamOfApp(context, Uint8Array.of(6));
   t.strictSame(await ask(), answered('none'), 'the app writes plain frames');
@@ -155,7 +152,6 @@ t.test('what the ring speaks, where the configuration leaves it open', async (t)
   const spoken = () => {
     nowMs += 10_001;
     const round = pinger.round();
-    round?.close();
     return round === undefined ? undefined : round.packet === undefined ? 'dskit' : 'native';
   };
   const see = (transport: Transport, state: 'own' | 'foreign', times: number) => {
@@ -242,25 +238,20 @@ t.test('an answer that comes too late is none, also in the next round', async (t
   t.strictSame(await again, SILENT, 'the answer to an earlier ping');
 });
 
-t.test('every round pings from the same port while that is free', async (t) => {
+t.test('every round pings from the same port', async (t) => {
   const ports: number[] = [];
   const port = await udp(t, (frame, from, socket) => {
     ports.push(from.port);
     socket.send(ack(pingIn(frame).SeqNo), from.port, from.address);
   });
   const { pinger } = pingerOf();
-  for (const staysOpen of [false, true, true]) {
-    const round = pinger.round();
-    t.strictSame(await round?.packet?.(target(port)), answered('none'));
-    if (staysOpen) t.teardown(() => round?.close());
-    else round?.close();
-  }
+  t.teardown(() => pinger.stop());
+  for (const _ of [1, 2]) t.strictSame(await pinger.round()?.packet?.(target(port)), answered('none'));
   t.equal(ports[1], ports[0]);
-  t.not(ports[2], ports[0], 'another one where it is taken');
 });
 
 t.test('what we cannot ask', async (t) => {
-  const { packet, stream, close } = roundOf(t);
+  const { packet, stream, stop } = roundOf(t);
   t.strictSame(await packet(target(0)), UNABLE, 'a port that is none');
   t.strictSame(await stream(target(0)), UNABLE);
   t.strictSame(
@@ -271,10 +262,9 @@ t.test('what we cannot ask', async (t) => {
   t.strictSame(await packet(target(9, 'n'.repeat(70_000))), UNABLE, 'a name that no datagram holds');
   const port = await udp(t, () => undefined);
   const pending = packet(target(port));
-  t.strictSame(await packet(target(port)), UNABLE, 'twice at the same time');
-  close();
-  t.strictSame(await pending, UNABLE, 'the round ended');
-  t.strictSame(await packet(target(port)), UNABLE, 'and is over');
+  stop();
+  t.strictSame(await pending, UNABLE, 'a ping that was pending when the fence stopped');
+  t.strictSame(await packet(target(port)), UNABLE, 'a later ping');
   const elsewhere = roundOf(t, {
     mode: { ...LISTEN, listen: { address: '192.0.2.1', port: 7946 } } as FenceConfig['mode'],
   });

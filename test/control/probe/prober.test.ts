@@ -31,7 +31,6 @@ function stand(datagrams = true, quota = 2) {
     canAsk: true,
     gone: undefined as string | undefined,
     rounds: 0,
-    closed: 0,
   };
   const ping = (leg: string) => async (target: ProbeTarget) => {
     state.asked.push(`${leg} ${target.address} ${target.name}`);
@@ -39,14 +38,13 @@ function stand(datagrams = true, quota = 2) {
     const results = state.results.get(`${leg} ${target.address}`) ?? [leg === 'packet' ? ANSWERED : PLAIN];
     return (results.length > 1 ? results.shift() : results[0]) as PingResult;
   };
-  const pinger: Pinger = {
+  const pinger: Pick<Pinger, 'round'> = {
     round() {
       if (!state.canAsk) return undefined;
       state.rounds++;
       return {
         packet: datagrams ? ping('packet') : undefined,
         stream: ping('stream'),
-        close: () => void state.closed++,
       };
     },
   };
@@ -80,7 +78,7 @@ t.test('both legs of everyone, once an interval', async (t) => {
   t.equal(prober.report({ ...A, port: 7947 }), undefined, 'another port is another member');
   t.strictSame(state.own, [A.address, B.address], 'labelled answers are told');
   await clock.pass(INTERVAL_MS);
-  t.strictSame([state.asked.length, state.rounds, state.closed], [8, 2, 2], 'sockets last for a round');
+  t.strictSame([state.asked.length, state.rounds], [8, 2]);
 });
 
 t.test('silence counts from the second loss in a row, and ends with an answer', async (t) => {
@@ -198,7 +196,6 @@ t.test('stopping in the middle of a round', async (t) => {
   await clock.pass(PING_MS / 2);
   prober.stop();
   prober.stop();
-  t.equal(state.closed, 1, 'its sockets are closed');
   await clock.pass(60_000);
   t.equal(state.asked.length, 2);
   t.equal(clock.planned(), 0);
@@ -215,7 +212,6 @@ t.test('who drops every ping is asked seldom, until its fence promises an answer
   await clock.pass((BACKOFF_ROUNDS - 2) * INTERVAL_MS);
   t.equal(rounds(), 3, 'then it is left in peace');
   t.ok((prober.report(A)?.stream.silentSinceMs ?? 0) > 0, 'and silent all the while');
-  t.equal(state.closed, state.rounds, 'no socket is left open meanwhile');
   await clock.pass(INTERVAL_MS);
   t.equal(rounds(), 4, 'and asked again');
   state.targets = [{ ...A, promising: true }];
@@ -244,7 +240,6 @@ t.test('at rest two of many are pinged in a round, and before a step all whose a
     legs.findIndex((leg) => leg?.silentSinceMs !== 0),
     49,
   );
-  t.equal(state.closed, state.rounds);
   state.asked.length = 0;
   await Promise.all([prober.refresh(new Set(['10.0.0.7'])), clock.pass(100)]);
   t.strictSame(state.asked, ['stream 10.0.0.7 a']);

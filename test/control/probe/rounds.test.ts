@@ -19,7 +19,6 @@ function stand({ visitMs, targets }: Stand) {
   const seen = {
     intervalMs: INTERVAL_MS,
     begins: 0,
-    ends: 0,
     open: 0,
     openMax: 0,
     visits: [] as { target: number; atMs: number }[],
@@ -42,9 +41,6 @@ function stand({ visitMs, targets }: Stand) {
       seen.open--;
       if (target === 13) throw new Error('a visit that rejects is one that has ended');
     },
-    end() {
-      seen.ends++;
-    },
   });
   return { clock, rounds, seen, skew };
 }
@@ -60,14 +56,14 @@ t.test('visits are spread over the interval, each target once a round', async (t
     seen.visits.map(({ atMs }) => atMs),
     upTo(20).map((i) => i * 500),
   );
-  t.strictSame([seen.begins, seen.ends], [1, 1]);
+  t.equal(seen.begins, 1);
   await clock.pass(INTERVAL_MS);
   t.strictSame(
     seen.visits.slice(20).map(({ target }) => target),
     upTo(20),
     'and again, a target that rejects too',
   );
-  t.strictSame([seen.begins, seen.ends, seen.openMax], [2, 2, 1]);
+  t.strictSame([seen.begins, seen.openMax], [2, 1]);
 });
 
 t.test('of many targets, a few start together', async (t) => {
@@ -103,10 +99,10 @@ t.test('what does not answer makes a round longer, never wider', async (t) => {
   const { clock, rounds, seen } = stand({ visitMs: () => 2_000, targets: () => upTo(100) });
   rounds.start();
   await clock.pass(49_999);
-  t.strictSame([seen.begins, seen.ends, seen.openMax, seen.visits.length], [1, 0, IN_FLIGHT_MAX, 100]);
+  t.strictSame([seen.begins, seen.openMax, seen.visits.length], [1, IN_FLIGHT_MAX, 100]);
   // Four start within the first 400 ms, and four more as they end.
   await clock.pass(302);
-  t.strictSame([seen.begins, seen.ends], [2, 1], 'the next begins when the last visit has ended');
+  t.equal(seen.begins, 2, 'the next begins when the last visit has ended');
 });
 
 t.test('more targets than timer steps, and than there may be', async (t) => {
@@ -123,7 +119,7 @@ t.test('nobody to visit', async (t) => {
   const { clock, rounds, seen } = stand({ visitMs: () => 5, targets: () => targets });
   rounds.start();
   await clock.pass(5_500);
-  t.strictSame([seen.begins, seen.visits.length, seen.ends], [6, 0, 0], 'looked for once a second');
+  t.strictSame([seen.begins, seen.visits.length], [6, 0], 'looked for once a second');
   targets = [1];
   await clock.pass(500);
   t.equal(seen.visits.length, 1, 'and visited at once');
@@ -137,7 +133,7 @@ t.test('stopping, also while visits are under way', async (t) => {
   rounds.stop();
   rounds.stop();
   await clock.pass(30_000);
-  t.strictSame([seen.visits.length, seen.ends, clock.planned()], [2, 0, 0]);
+  t.strictSame([seen.visits.length, clock.planned()], [2, 0]);
   rounds.start();
   await clock.pass(100);
   t.strictSame([seen.begins, seen.visits.length], [2, 3], 'a new start is a new round');

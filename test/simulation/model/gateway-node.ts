@@ -169,6 +169,6 @@ function networkOf(sandbox: Sandbox, process: SimulatedProcess): Network {
       return interfaces as T;
     },
     connect: (to) => sandbox.connect(process, to),
-    datagrams: (_family, _from, port = 0) => sandbox.openDatagramSocket(process, port),
+    datagrams: () => sandbox.openDatagramSocket(process),
   };
 }

@@ -112,8 +112,8 @@ export class Host {
   }
 
   /** A socket with the part of node:dgram's interface that the fence's pings use. With port 0 the system chooses one. */
-  openDatagramSocket(process: SimulatedProcess, wantedPort: number): DatagramSocket {
-    const port = wantedPort === 0 ? this.#nextPort++ : wantedPort;
+  openDatagramSocket(process: SimulatedProcess): DatagramSocket {
+    const port = this.#nextPort++;
     const events = new EventEmitter();
     const close = this.bind(port, { process, receive: (datagram, from) => events.emit('message', datagram, from) });
     const send = (datagram: Uint8Array, toPort: number, address: string, sent?: (error: null) => void): void => {

@@ -1,15 +1,10 @@
-/**
- * Members piggyback broadcasts on their responses to the fences' UDP pings. Those broadcasts must reach the apps.
- *
- * A failure on a busy machine is a known product bug. After PROBE_WAIT_MS, the member's fence sends the ack ahead of
- * the broadcasts, and the pinging fence stops listening at the ack.
- */
+/** Members piggyback broadcasts on their responses to the fences' UDP pings. Those broadcasts must reach the apps. */
 import t from 'tap';
-import { eventually } from '../interop/peers.ts';
-import { type Agent, allAlive, SERF_PORT, startAgent } from '../interop/serf-agents.ts';
 import { FENCE_UID } from '../lab/dist.ts';
 import { createLab, type Host } from '../lab/lab.ts';
 import { LAB_TOOLS, requireTools } from '../lab/tools.ts';
+import { eventually } from './peers.ts';
+import { type Agent, allAlive, SERF_PORT, startAgent } from './serf-agents.ts';
 
 const skip = requireTools([...LAB_TOOLS, 'serf']);
 const KEY = Buffer.alloc(32, 1).toString('base64');
@@ -20,7 +15,20 @@ const INTERCEPTIONS = {
   'on hosts': { port: SERF_PORT, host: { user: SERF_UID } },
 };
 
-t.setTimeout(300_000);
+t.setTimeout(600_000);
+
+/**
+ * Drops every second SYN from `source`. That slows down the presence checks of its fence, which then sends each ack
+ * ahead of the broadcasts.
+ */
+function loseSyns(host: Host, source: string): void {
+  const rules = [
+    'add table ip lossy',
+    'add chain ip lossy arriving { type filter hook prerouting priority -400; }',
+    `add rule ip lossy arriving ip saddr ${source} tcp flags syn / syn,ack numgen inc mod 2 0 drop`,
+  ];
+  host.exec('nft', [rules.join('; ')]);
+}
 
 for (const [where, transparent] of Object.entries(INTERCEPTIONS)) {
   t.test(`no Serf query is lost while fences ${where} ping faster than the members gossip`, { skip }, async (t) => {
@@ -54,9 +62,14 @@ for (const [where, transparent] of Object.entries(INTERCEPTIONS)) {
       });
 
     // Listing the keys is a query that fails unless every member responds.
-    for (let i = 1; i <= QUERIES; i++) {
-      const { ok, output } = await first.host.run('serf', ['keys', '-list'], 30_000);
-      t.ok(ok, `query ${i}${ok ? '' : `: ${output}`}`);
-    }
+    const sendQueries = async (scene: string): Promise<void> => {
+      for (let i = 1; i <= QUERIES; i++) {
+        const { ok, output } = await first.host.run('serf', ['keys', '-list'], 30_000);
+        t.ok(ok, `query ${i} ${scene}${ok ? '' : `: ${output}`}`);
+      }
+    };
+    await sendQueries('on a fast network');
+    for (const { host } of others) loseSyns(host, first.address);
+    await sendQueries('with slow presence checks');
   });
 }
