@@ -281,10 +281,7 @@ export class StreamPayload {
 
   #scanAnswer(header: StreamHeader): StreamScan | undefined {
     if (!hasMessage(header) || header.kind === 'packet' || this.observes()) return undefined;
-    const rules = this.#rulesOf(header, true, true);
-    const { shield, quarantine, keyring } = rules;
-    if (shield === undefined && quarantine === undefined && keyring === undefined) return undefined;
-    return createStreamScan(rules);
+    return createStreamScan(this.#rulesOf(header, true, true));
   }
 
   /**
