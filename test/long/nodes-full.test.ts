@@ -45,6 +45,7 @@ t.test('full nodes', { skip }, async (t) => {
       ...gateways.imageValues(version.image),
       request(GATEWAY),
       gateways.WITHOUT_WAIT,
+      'gateway.stage=observe',
       ...gateways.QUICK_CLIMB,
     ];
     t.strictSame(
