@@ -59,7 +59,8 @@ for (const stage of ['accept', 'enforce']) {
 }
 
 t.test("while the receiver's fence is down, and the sender's app bypasses its own", { skip }, async (t) => {
-  const { lab, ours, peer, peersFence } = await setUp(t, config('enforce'));
+  // A periodic probe would reveal the new owner and end the bypass, so that no datagram would be left to scramble.
+  const { lab, ours, peer, peersFence } = await setUp(t, config('enforce', {}, { probeInterval: '1h' }));
   await talks(t, ours, peer);
   await peersFence.kill9();
   await until('the lease expires', () => !hasLease(peer.host));
