@@ -164,3 +164,13 @@ t.test('a fence that has stopped has no timers left, and contacts nobody', async
   t.equal(pod.clock.planned(), 0);
   t.strictSame(pod.network.contacted, []);
 });
+
+t.test("a fence that has stopped leaves no ping socket, which would keep the pod's namespace alive", async (t) => {
+  const pod = new MockPod(t);
+  const fence = await pod.startFence();
+  pod.network.addMember('b-2', PEER, ['blue']);
+  await lookUp(pod, fence);
+  t.not(pod.network.openDatagramSockets.size, 0);
+  await fence.stop();
+  t.equal(pod.network.openDatagramSockets.size, 0);
+});

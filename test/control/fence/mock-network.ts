@@ -101,6 +101,7 @@ export class MockNetwork implements Network {
   stalls: (request: Uint8Array) => boolean = () => false;
   /** The destination of each connection and datagram, as `ADDRESS:PORT`. */
   readonly contacted: string[] = [];
+  readonly openDatagramSockets = new Set<EventEmitter>();
   /** Called when a member responds to a datagram with a cluster label. */
   onLabelledDatagram: (address: string) => void = () => {};
 
@@ -138,7 +139,9 @@ export class MockNetwork implements Network {
       const header = label === '' ? NO_BYTES : encodeLabelHeader(Buffer.from(label));
       process.nextTick(() => socket.emit('message', Buffer.concat([header, response]), { address, port }));
     };
-    return Object.assign(socket, { send, address: () => ({ port: 40_000 }), close() {} }) as unknown as DatagramSocket;
+    this.openDatagramSockets.add(socket);
+    const close = () => void this.openDatagramSockets.delete(socket);
+    return Object.assign(socket, { send, close }) as unknown as DatagramSocket;
   }
 
   #listenerAt({ address, port }: Endpoint): Respond | undefined {

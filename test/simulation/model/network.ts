@@ -120,7 +120,7 @@ export class Host {
       this.send(port, { address, port: toPort }, datagram);
       queueMicrotask(() => sent?.(null));
     };
-    return Object.assign(events, { address: () => ({ port }), unref() {}, close, send }) as unknown as DatagramSocket;
+    return Object.assign(events, { close, send }) as unknown as DatagramSocket;
   }
 
   protected peerAt(address: string): Host | undefined {
