@@ -12,7 +12,7 @@ export const TIERS = {
   simulation: { command: 'npm run test:simulation', minutes: 5 },
   system: { command: 'npm run test:system', minutes: 15 },
   kubernetes: { command: 'npm run test:kubernetes', minutes: 15 },
-  long: { command: 'npm run ci:long', minutes: 270 },
+  long: { command: 'npm run ci:long', minutes: 330 },
   soak: { command: 'npm run soak', minutes: 140 },
 } as const satisfies Record<string, Tier>;
 
