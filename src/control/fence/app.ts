@@ -7,7 +7,6 @@ import { readFrames } from '../../core/policy/counters.ts';
 import { appSealForm } from '../../core/policy/decide.ts';
 import type { LearnedLabel } from '../../core/policy/learned-label.ts';
 import type { PushPullNode } from '../../core/protocol/messages.ts';
-import type { FenceAdmission } from '../../inputs/discovery/admission.ts';
 import { appSeals } from '../../proxy/app.ts';
 import type { MemberTransport } from '../probe/member-stream.ts';
 import { mostUsedTransport } from '../probe/ping.ts';
@@ -28,14 +27,13 @@ interface RequestedTable {
 
 export class FenceApp implements App {
   readonly #parts: Parts;
-  readonly #admission: Pick<FenceAdmission, 'expected'>;
   readonly #dedupe = createSingleFlight<RequestedTable | undefined>();
   #cancel = () => {};
+  #isStopped = false;
   #recheckedMs = 0;
 
-  constructor(parts: Parts, admission: Pick<FenceAdmission, 'expected'>) {
+  constructor(parts: Parts) {
     this.#parts = parts;
-    this.#admission = admission;
   }
 
   get learned(): LearnedLabel | undefined {
@@ -123,21 +121,27 @@ export class FenceApp implements App {
    * Requests the app's member table once, unless gossip shows it first. After a restart of the fence, the app's next
    * push/pull may be minutes away. Without a table, the kernel fallback lacks the members that only a CIDR allows. The
    * fence also cannot declare any stage change safe, or remove a member that has the name of another ring's pod.
+   * Calls `onTable` once the fence has a table.
    */
-  start(): void {
-    this.#awaitFirstTable(FIRST_TABLE.checksMax);
+  start(onTable: () => void): void {
+    this.#awaitFirstTable(FIRST_TABLE.checksMax, onTable);
   }
 
   stop(): void {
+    this.#isStopped = true;
     this.#cancel();
   }
 
-  #awaitFirstTable(checksLeft: number): void {
+  #awaitFirstTable(checksLeft: number, onTable: () => void): void {
     const { env, inspection } = this.#parts;
-    this.#cancel = env.clock.after(FIRST_TABLE.everyMs, () => {
-      if (inspection.gossip?.tableMs() !== 0 || checksLeft === 0) return;
-      if (this.#contact() === undefined) this.#awaitFirstTable(checksLeft - 1);
-      else void this.#readFirstTable();
+    const { gossip } = inspection;
+    if (gossip === undefined || checksLeft === 0) return;
+    this.#cancel = env.clock.after(FIRST_TABLE.everyMs, async () => {
+      if (gossip.tableMs() === 0) {
+        if (this.#contact() === undefined) return this.#awaitFirstTable(checksLeft - 1, onTable);
+        await this.#readFirstTable();
+      }
+      if (gossip.tableMs() !== 0 && !this.#isStopped) onTable();
     });
   }
 
@@ -155,7 +159,7 @@ export class FenceApp implements App {
   #contact(): AppContact | undefined {
     const { gossip } = this.#parts.inspection;
     const transport = this.transport();
-    const address = gossip?.appAddress() ?? this.#admission.expected()[0];
+    const address = gossip?.appAddress() ?? gossip?.appDestination();
     const isUnderstood = gossip?.appLabel() !== undefined && this.#canTalkToApp();
     return address !== undefined && transport !== undefined && isUnderstood ? { address, transport } : undefined;
   }

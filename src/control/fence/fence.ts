@@ -165,7 +165,7 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState {
     const base = { ring, env, tls, settings, log, labels, rules, inspection, context, path, counterBuffers };
     const admission = composeAdmission(base);
     this.appLabel = new AppLabelWatch(base, firstStage.isStoredStateCurrent ? before.labelVerification : undefined);
-    this.app = new FenceApp(base, admission);
+    this.app = new FenceApp(base);
     this.rest = this.#createRest(base);
 
     const parts = { ...base, firstStage, rejections, proofs, appLabel: this.appLabel, app: this.app, rest: this.rest };
@@ -213,7 +213,11 @@ export class Fence<Path extends DataPath = DataPath> implements FenceState {
     // arrives.
     this.adoption.start();
     this.#repairs.start();
-    this.app.start();
+    // New rules have no members, and the next tick is seconds away.
+    this.app.start(() => {
+      this.adoption.evidence.invalidate();
+      this.#syncKernelFallback();
+    });
     await this.path.start();
   }
 

@@ -191,6 +191,7 @@ export class GossipView {
   #tableMs = 0;
   #heardMs = 0;
   #appLabel: AppLabel | undefined;
+  #appDestination: string | undefined;
   #appStateSize: AppStateSize | undefined;
   #otherPodSighting: Contact | undefined;
   #declaredLeft: QuarantineScope['declaredLeft'];
@@ -226,6 +227,8 @@ export class GossipView {
   readonly appAddress = () => this.#members.get(this.#members.app.name ?? '')?.address;
   /** The label on our own app's last frame. */
   readonly appLabel = () => this.#appLabel;
+  /** The address to which our own app sent its last frame. */
+  readonly appDestination = () => this.#appDestination;
   /** The size of the state in our own app's last push/pull. */
   readonly appStateSize = () => this.#appStateSize;
   /** The last frame in which the app treated another ring's pod as an alive member. */
@@ -314,6 +317,7 @@ export class GossipView {
     this.#failures.frame(source);
     if (isFromPeer(source) && isOwnGossip(source)) this.#heardMs = source.atMs;
     this.#appLabel = appLabelAfter(this.#appLabel, source);
+    if (!isFromPeer(source)) this.#appDestination = source.peer.address;
     if (source.atMs - this.#prunedMs >= PRUNE_EVERY_MS) this.#prune(source.atMs);
   }
 

@@ -25,15 +25,18 @@ function scene(pushPullNodes = 2, kind = 'transparent', foundRunning = true) {
     context: { ...fenceState().fence.context, payload: { keyring: () => ({}) } },
     tls: { streams: { transport: 'native', limits: { pushPullNodes } } },
     inspection: {
-      gossip: Object.assign(gossip, { appLabel: () => (app.hasGossiped ? { labelState: 'none' } : undefined) }),
+      gossip: Object.assign(gossip, {
+        appLabel: () => (app.hasGossiped ? { labelState: 'none' } : undefined),
+        appDestination: () => '10.0.0.2',
+      }),
     },
   };
-  const fenceApp = new FenceApp(fence as never, { expected: () => ['10.0.0.1'] });
+  const fenceApp = new FenceApp(fence as never);
   fenceApp.pushRows = async () => {
     app.asked++;
     return { outcome: 'table', rows: [row(1), row(2)] };
   };
-  fenceApp.start();
+  fenceApp.start(() => {});
   return {
     clock,
     gossip,

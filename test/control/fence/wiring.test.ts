@@ -212,6 +212,15 @@ t.test('a fence reads the table of an app that was already running, unless the f
   t.strictSame(await requestsOf(true), []);
 });
 
+t.test('within a second of a restart, the kernel fallback has the members that only a CIDR allows', async (t) => {
+  const pod = new MockPod(t);
+  pod.app.meet(pod.network.addMember('b-2', PEER, ['blue']));
+  const fence = await pod.startFence(pod.config({ admit: { cidrs: ['10.0.0.0/24'] } }));
+  gossipOf(fence).frame(appFrame({ atMs: pod.clock.now() }), undefined);
+  await pod.pass(1_250);
+  t.ok(fence.rules.current.addresses?.members.includes(PEER));
+});
+
 t.test('the refresh before a stage change replaces the responses of the last round of probes', async (t) => {
   const pod = new MockPod(t);
   const peer = pod.addPeer('b-2', PEER, { stage: 'observe' });
