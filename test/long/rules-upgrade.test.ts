@@ -37,7 +37,8 @@ t.test('an upgrade and a rollback lose no member', { skip }, async (t) => {
   const hosts = FENCED.map((name) => lab.addHost(name));
   const fences = new Map<Host, Fence>();
   const start = async (host: Host, dist: Dist, hasNewRules = true) => {
-    await fences.get(host)?.stop();
+    const previous = fences.get(host);
+    if (previous?.process().running()) await previous.stop();
     const transparent = { port: GOSSIP_PORT, ...(host.name === 'host' && { host: { user: 0 } }) };
     const admit = { cidrs: hosts.map(({ ipv4 }) => ipv4) };
     // The app keeps running, so a stopping fence would wait for it in vain.
@@ -94,6 +95,12 @@ t.test('an upgrade and a rollback lose no member', { skip }, async (t) => {
     for (const host of hosts) {
       await start(host, dist, false);
       await expectWhole(host, `${step} of the fence of ${host.name}`);
+      // The last release's `intercept` empties the kernel fallback, so only an upgrade can do without its fence.
+      if (dist === current) {
+        await fences.get(host)?.stop();
+        matches(t, interceptAgain(host), /installed table inet ringfence/);
+        await expectWhole(host, `${step} of the rules of ${host.name}, while its fence does not start`);
+      }
       await start(host, dist);
       matches(t, interceptAgain(host), /kept table inet ringfence/, `${step}: ${host.name} has that release's rules`);
       await expectWhole(host, `${step} of the rules of ${host.name}`);

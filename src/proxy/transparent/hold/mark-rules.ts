@@ -122,6 +122,11 @@ function tagRules(port: number, ringTag: number): readonly string[] {
   ];
 }
 
+/** Whether the rules in `ruleset`, the output of `nft list ruleset`, write this ring's tag. */
+export function announcesTag(ruleset: string, ringTag: number): boolean {
+  return new RegExp(`tcp window set ${ringTag}$`, 'm').test(ruleset);
+}
+
 /** Returns the chains that set the DSCP marks of outbound packets, and the tags of handshakes. */
 export function markingChains({ fences, uid, sendsDscp, marks }: HoldOptions): readonly string[] {
   if (!sendsDscp) return [];

@@ -40,6 +40,7 @@ import {
   layoutOf,
   ROUTE_METRIC,
   renderAllowAll,
+  renderCarryOver,
   renderRemoval,
   renderRingPortsChange,
   renderScrambling,
@@ -110,7 +111,7 @@ export async function installRules(requested: InterceptOptions, place = HERE): P
   let limit: string | undefined;
   try {
     const stages = renderStages(options);
-    if (!wasInstalled) limit = await installTables(options, podAddresses(state, layout), place);
+    if (!wasInstalled) limit = await installTables(options, state, place);
     else if (stages !== '') await run(place, 'nft', ['-f', '-'], stages);
   } catch (error) {
     // Roll back the routes only if no nftables table can depend on them. A table may exist from an earlier
@@ -274,10 +275,11 @@ async function loadRules(
  */
 async function installTables(
   options: InterceptOptions,
-  addresses: readonly string[],
+  state: HostState,
   place: RulesPlace,
 ): Promise<string | undefined> {
-  const rules = renderTables(options, addresses);
+  const tables = renderTables(options, podAddresses(state, layoutOf(options)));
+  const rules = `${tables}\n${renderCarryOver(options, state.ruleset)}`;
   const { result, limit } = await loadRules(place, rules, options);
   if (result.outcome === 'done') return limit;
   const error = failure('nft', 'nft -f -', result, rules);
@@ -286,13 +288,13 @@ async function installTables(
     // If a pod has its own user namespace, newer kernels refuse rules that modify packets. So retry without the rules
     // that set DSCP marks.
     return (
-      (await installTables({ ...options, without: 'marks' }, addresses, place)) ??
+      (await installTables({ ...options, without: 'marks' }, state, place)) ??
       'gossip gets no DSCP marks while the fence is down, because the pod has its own user namespace, where nftables rules cannot modify packets'
     );
   }
   const needsHold = options.fences.some(({ whenDown, isObserving }) => whenDown === 'open' || isObserving);
   if (code !== 'kernel_lacks' || options.without === 'hold' || needsHold) throw error;
-  await installTables({ ...options, without: 'hold' }, addresses, place);
+  await installTables({ ...options, without: 'hold' }, state, place);
   return `gossip is dropped while the fence is down, because ${message}`;
 }
 

@@ -31,6 +31,7 @@ import { hash } from 'node:crypto';
 import type { Cidr } from '../../../core/policy/admission.ts';
 import type { ProofReceiver } from '../../../core/protocol/member-proof.ts';
 import type { HoldSettings } from '../../contract.ts';
+import { carryOver } from '../hold/carry-over.ts';
 import { chain, section } from '../hold/rule-parts.ts';
 import { allowAllFacts, endObserving, firstFacts, type HoldRules, holdRules, NO_HOLD_RULES } from '../hold/rules.ts';
 import { scrambleChains } from '../hold/scramble-rules.ts';
@@ -217,6 +218,16 @@ export function renderTables(options: InterceptOptions, podAddresses: readonly s
   ].join('\n');
 }
 
+/** Returns the commands that follow `renderTables` if it replaces the rules in `ruleset` (hold/carry-over.ts). */
+export function renderCarryOver(options: InterceptOptions, ruleset: string): string {
+  if (!hasHold(options)) return '';
+  const ofFence = ({ port, ringTag, isObserving, whenDown }: FencePorts) =>
+    ringTag === undefined || isObserving || whenDown === 'closed'
+      ? []
+      : carryOver(`inet ${TABLE}`, port, ringTag, ruleset);
+  return options.fences.flatMap(ofFence).join('\n');
+}
+
 /**
  * Returns an nftables file that changes the ring ports of installed rules that have the same signature. It replaces the
  * chains in one transaction. The sets and counters keep their content, so the kernel fallback stays in effect.
@@ -243,7 +254,7 @@ function signatureChain(options: InterceptOptions): string {
 
 /**
  * Returns a no-op rule with a comment that identifies this rule set. The installer uses it to recognise identical rules
- * and leave them in place. Reinstalling them would empty the sets of the kernel fallback.
+ * and leave them in place. Reinstalling them would reset the kernel fallback's counters and lease.
  *
  * The signature does not cover the ring ports. After a rollback, a release that does not know about ring ports
  * therefore leaves them in place, and members on those ports stay connected.
