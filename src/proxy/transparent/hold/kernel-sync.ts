@@ -55,6 +55,10 @@ export function createKernelSync(
     for (const [fact, holds] of factsOf(rules, settings, wasAdvanced)) channel.give(factOrder(fact, holds));
   };
   const take = (rules: FenceRules) => {
+    // The kernel may still have a blocked address from a previous process, or from the rules that it had before.
+    const blockedBefore = new Set(sentRules && blockedAddresses(sentRules));
+    for (const address of blockedAddresses(rules))
+      if (!blockedBefore.has(address)) changes.set(address, ORDER.removeMember);
     sentRules = rules;
     sendFacts(rules);
     const before = orders;
@@ -143,10 +147,15 @@ function factsOf(
   ];
 }
 
-function memberOrders({ admission, addresses }: FenceRules): Orders {
+function memberOrders(rules: FenceRules): Orders {
+  const { admission, addresses } = rules;
   const orders = new Map<string, number>();
   for (const address of [...admission.dns, ...(addresses?.members ?? [])]) orders.set(address, ORDER.addMember);
   for (const address of admission.newOwners) if (orders.has(address)) orders.set(address, ORDER.doubtMember);
-  for (const address of [...admission.misnamed, ...(addresses?.foreign ?? [])]) orders.delete(address);
+  for (const address of blockedAddresses(rules)) orders.delete(address);
   return orders;
+}
+
+function blockedAddresses({ admission, addresses }: FenceRules): readonly string[] {
+  return [...admission.misnamed, ...(addresses?.foreign ?? [])];
 }

@@ -98,6 +98,17 @@ t.test('the kernel is told what changes, and everything again in every round and
   t.strictSame(world.absences, []);
 });
 
+t.test('a blocked address is removed once, even if only a previous process has added it', async (t) => {
+  const { world, start, run } = setUp();
+  const admission = { ...world.rules.admission, misnamed: ['y'] };
+  world.rules = { ...world.rules, admission, addresses: { members: [], foreign: ['x'] } };
+  const removals = () => run().filter((order) => order.startsWith('removeMember'));
+  start();
+  t.strictSame(removals(), ['removeMember y', 'removeMember x']);
+  world.rules = { ...world.rules };
+  t.strictSame(removals(), []);
+});
+
 t.test('what the kernel may pass follows the settings, the stage and the app', async (t) => {
   const toldOf = (settings: Partial<HoldSettings>, policy: Partial<PolicySettings>) => {
     const { world, start, run } = setUp({ ...HOLD, whenDown: undefined, ...settings });
