@@ -12,10 +12,11 @@ const ADDRESS_SETS = ['members', 'marking', 'restoring'].flatMap((name) => FAMIL
 
 /**
  * Returns the nftables commands that fill the new sets. `ruleset` is the output of `nft list ruleset`. Nothing is
- * copied from the rules of another ring, because changing the cluster label is how two rings are separated.
+ * copied from the rules of another ring, because changing the cluster label is how two rings are separated. Rules
+ * without DSCP marks have no tag that would identify their ring.
  */
 export function carryOver(table: string, port: number, ringTag: number, ruleset: string): readonly string[] {
-  if (!announcesTag(ruleset, ringTag)) return [];
+  if (!announcesTag(ruleset, port, ringTag)) return [];
   return [...FLAGS, ...ADDRESS_SETS].flatMap((name) => {
     const keys = keysOf(`${name}_${port}`, ruleset);
     return keys.length === 0 ? [] : `add element ${table} ${name}_${port} { ${keys.join(', ')} }`;

@@ -122,9 +122,9 @@ function tagRules(port: number, ringTag: number): readonly string[] {
   ];
 }
 
-/** Whether the rules in `ruleset`, the output of `nft list ruleset`, write this ring's tag. */
-export function announcesTag(ruleset: string, ringTag: number): boolean {
-  return new RegExp(`tcp window set ${ringTag}$`, 'm').test(ruleset);
+/** Whether the rules in `ruleset`, the output of `nft list ruleset`, write this ring's tag for `port`. */
+export function announcesTag(ruleset: string, port: number, ringTag: number): boolean {
+  return new RegExp(`chain mark4_${port} \\{[^}]*tcp window set ${ringTag}$`, 'm').test(ruleset);
 }
 
 /** Returns the chains that set the DSCP marks of outbound packets, and the tags of handshakes. */
