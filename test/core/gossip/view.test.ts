@@ -66,6 +66,15 @@ t.test("the app's label against the settings", async (t) => {
   matches(t, said(), [/label "b\\x0a".* set cluster to that label, and app.sends/, /set cluster to that label$/]);
 });
 
+t.test("only the app's own frames show its destination", async (t) => {
+  const ring = newRing();
+  ring.frame(frame(), undefined);
+  t.equal(ring.appDestination(), undefined);
+  ring.frame(appFrame({ peer: { address: '10.0.0.2', port: 7946 } }), undefined);
+  ring.frame(appFrame({ answer: true }), undefined);
+  t.equal(ring.appDestination(), '10.0.0.2');
+});
+
 t.test('what a member showed itself', async (t) => {
   const ring = newRing();
   const view = () => ring.members(LATER_MS)[0];
